@@ -85,12 +85,23 @@ pub struct ObservedCluster {
     pub listed: BTreeSet<NodeId>,
     /// The log directories that can get replicas, as far as they are known.
     pub disks: BTreeMap<NodeId, Vec<String>>,
+    /// Brokers that had a failed log directory when they last listed them.
+    pub with_failed_disk: BTreeSet<NodeId>,
     /// Brokers whose log directories were all cordoned when they last listed them.
     pub cordoned: BTreeSet<NodeId>,
     /// Brokers that have shown in this observation that they know [`CORDONED_DIRECTORIES`], so it may be set on them.
     pub can_cordon: BTreeSet<NodeId>,
     /// The ids of their metadata directories, as far as they are known. A new broker that reuses a broker id has a different directory id.
     pub metadata_directories: BTreeMap<NodeId, Uuid>,
+}
+
+impl ObservedCluster {
+    /// Whether this broker has its replica of a partition in a failed log directory. Such a directory lists nothing.
+    pub(crate) fn is_on_failed_disk(&self, partition: &ObservedPartition, broker: NodeId) -> bool {
+        self.with_failed_disk.contains(&broker)
+            && partition.replicas.contains(&broker)
+            && !partition.directories.contains_key(&broker)
+    }
 }
 
 /// A registered broker.
@@ -111,6 +122,8 @@ pub struct ObservedPartition {
     pub replicas: Vec<NodeId>,
     /// Those that are in sync.
     pub in_sync: Vec<NodeId>,
+    /// Those on a dead broker or a failed disk, by the metadata.
+    pub offline: Vec<NodeId>,
     /// Its leader, if it has one.
     pub leader: Option<NodeId>,
     /// It rises with each new leader, and when replicas are removed.

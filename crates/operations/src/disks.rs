@@ -35,6 +35,14 @@ pub(crate) fn between_directories(
     let mut waiting = Vec::new();
     for ((partition, broker), directory) in wanted {
         let Some(state) = view.partition(partition) else { continue };
+        if view.cluster.listed.contains(&broker) && view.cluster.is_on_failed_disk(state, broker) {
+            let reason = format!(
+                "The disk with {partition} of broker {broker} has failed. Fix the offline replicas, and keep the disk until that is \
+                 done: it may have the last copy of a partition."
+            );
+            fail(operation, reason);
+            return true;
+        }
         let request = KafkaRequest::MoveDirectory(partition.clone(), broker, directory.clone());
         // These replicas stay where they are.
         let is_hopeless = view.is_lost(broker) || view.refusal(&request).is_some();
@@ -66,6 +74,21 @@ pub(crate) fn between_directories(
         }
     }
     true
+}
+
+/// Why a move between brokers can never end: the disk with its new replica has failed. `None`: there is no such move.
+pub(crate) fn lost_copy(view: &View<'_>, goals: &Goals<'_>) -> Option<String> {
+    goals.iter().find_map(|(partition, goal)| {
+        let state = view.partition(partition).filter(|it| it.target.as_deref() == Some(&goal.to))?;
+        // A replica that is not yet created is not listed either, so the metadata must agree.
+        let broker = state.offline.iter().find(|id| {
+            goal.to.contains(id)
+                && goal.planned.is_some_and(|it| !it.from.contains(id))
+                && view.cluster.listed.contains(id)
+                && view.cluster.is_on_failed_disk(state, **id)
+        })?;
+        Some(format!("The disk of broker {broker} with the new replica of {partition} has failed. Request a new plan."))
+    })
 }
 
 /// Assigns another directory to each replica in a removed directory. That includes replicas that arrived after the plan,

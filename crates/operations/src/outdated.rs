@@ -51,6 +51,16 @@ pub(crate) fn outdated_plan(
         if !is_same_set(&state.replicas, &planned.from) {
             return Some(format!("{} has other replicas now", planned.partition));
         }
+        // A demotion is urgent. Other operations wait for their new leaders.
+        if let Request::DemoteBrokers(ids) = &it.call.parameters.request
+            && let Some(next) = planned.to.first().filter(|id| !state.in_sync.contains(id))
+            && state.in_sync.iter().any(|id| !ids.contains(id))
+        {
+            return Some(format!(
+                "broker {next} should lead {}, and is not in sync",
+                planned.partition
+            ));
+        }
         // A broker that is not running may restart. The owner waits for it.
         let gone = planned.receivers().into_iter().find(|id| !cluster.brokers.contains_key(id))?;
         Some(format!("broker {gone} would get replicas, and has left the cluster"))
@@ -142,7 +152,9 @@ fn is_reached(
         Request::DemoteBrokers(ids) => {
             it.leader.is_none_or(|id| !ids.contains(&id)) || it.in_sync.len() < 2
         }
-        Request::FixOffline => it.replicas.iter().all(is_alive),
+        Request::FixOffline => {
+            it.replicas.iter().all(|id| is_alive(id) && !cluster.is_on_failed_disk(it, *id))
+        }
         Request::PreferredLeaders => {
             it.replicas.first().is_none_or(|id| it.leader == Some(*id) || !it.in_sync.contains(id))
         }

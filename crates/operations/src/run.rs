@@ -5,7 +5,7 @@ use crate::cluster::TopicPartition;
 use crate::cordon::update_cordons;
 use crate::decide::{Decision, change, give_up, go_on};
 use crate::digest;
-use crate::disks::between_directories;
+use crate::disks::{between_directories, lost_copy};
 use crate::ending::{STOPPED, fail, finish, names, stop};
 use crate::mutant::mutated;
 use crate::outdated::{is_moved_by_others, is_same_set};
@@ -112,6 +112,9 @@ fn run(
     if operation.digest.is_some() && operation.digest != moves.map(digest::of_moves) {
         let reason = "The records of its plan were changed or deleted. Request a new plan.";
         return fail(operation, reason.to_owned());
+    }
+    if let Some(reason) = lost_copy(view, goals) {
+        return fail(operation, reason);
     }
     let mut replacements = Replacements::new(view, id, operation.proposal, goals);
     if adapt(view, goals, &removed, &mut replacements, operation) {

@@ -307,6 +307,7 @@ pub fn observed_cluster(state: &ClusterState) -> ObservedCluster {
                 topic_id: info.id,
                 replicas: it.replicas.clone(),
                 in_sync: it.isr.clone(),
+                offline: it.offline.clone(),
                 leader: it.leader,
                 leader_epoch: it.leader_epoch,
                 target: it.is_moving().then(|| it.target()),
@@ -317,7 +318,9 @@ pub fn observed_cluster(state: &ClusterState) -> ObservedCluster {
     }
     for (broker, info) in &state.brokers {
         for disk in info.disks.iter().flatten() {
-            if disk.is_alive && !disk.is_cordoned {
+            if !disk.is_alive {
+                observed.with_failed_disk.insert(*broker);
+            } else if !disk.is_cordoned {
                 observed.disks.entry(*broker).or_default().push(disk.path.clone());
             }
             add_directories(&mut observed, *broker, &disk.path, &disk.replicas, false);

@@ -242,7 +242,8 @@ impl Driver {
             Action::TakeOver => Event::TakenOver(Ok(())),
             Action::Observe(entries, listed) => {
                 let mut cluster = self.cluster.clone();
-                cluster.listed = &(&listed | &cluster.cordoned) - &self.paused;
+                cluster.listed =
+                    &(&(&listed | &cluster.cordoned) | &cluster.with_failed_disk) - &self.paused;
                 cluster.configs.retain(|key, _| entries.contains(key) && !self.lags);
                 self.observed_entries = entries.len();
                 Event::Observed(Ok(cluster))

@@ -407,3 +407,32 @@ fn log_names_cancelled_reassignments() {
     let line = format!("cancels the reassignment of {}", partition(0));
     assert!(driver.lines.iter().any(|it| it.contains(&line)), "{:?}", driver.lines);
 }
+
+#[test]
+fn removal_of_disk_fails_with_that_disk() {
+    let (mut driver, task) = remove_disk(&["/a", "/b"], |it| {
+        it.plan = vec![(partition(0), it.cluster.partitions[&partition(0)].replicas.clone())];
+        (it.directories, it.holds_moves) = ([(NodeId(3), "/b".to_owned())].into(), true);
+    });
+    driver.cluster.with_failed_disk.insert(NodeId(3));
+    driver.pass(MINUTE);
+    assert_eq!(driver.status(task).status, TaskStatus::Executing, "that was another disk");
+    driver.cluster.partitions.values_mut().for_each(|it| it.directories.clear());
+    driver.pass(MINUTE);
+    assert!(reason(&mut driver, task).contains("of broker 3 has failed"));
+}
+
+#[test]
+fn move_fails_with_the_disk_of_its_new_replica() {
+    let mut driver = Driver::new(&[&[NodeId(3)]]);
+    (driver.plan, driver.holds_moves) = (vec![(partition(0), vec![NodeId(2)])], true);
+    let task = driver.task(throttled_removal()).id;
+    driver.pass(MINUTE);
+    driver.cluster.with_failed_disk.insert(NodeId(2));
+    driver.cluster.partitions.get_mut(&partition(0)).unwrap().replicas.push(NodeId(2));
+    driver.pass(MINUTE);
+    assert_eq!(driver.status(task).status, TaskStatus::Executing, "it may not exist yet");
+    driver.cluster.partitions.get_mut(&partition(0)).unwrap().offline.push(NodeId(2));
+    driver.pass(MINUTE);
+    assert!(reason(&mut driver, task).contains("disk of broker 2"));
+}

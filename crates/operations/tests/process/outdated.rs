@@ -246,3 +246,31 @@ fn plans_are_made_although_no_owner_executes_a_stop() {
     driver.pass(MINUTE);
     assert!(driver.responses[&number].is_ok(), "{:?}", driver.responses);
 }
+
+/// The notes of a task that is approved after this change.
+fn notes_after(mut driver: Driver, request: Request, change: Change) -> String {
+    driver.task(ClientRequest::Propose(call(request.clone())));
+    change(&mut driver);
+    driver.task(ClientRequest::Run(call(request))).report.unwrap().summary.notes.join(" ")
+}
+
+#[test]
+fn failed_disk_needs_a_new_plan_for_offline_replicas() {
+    let mut driver = cluster_to_drain();
+    driver.plan.clear();
+    let notes = notes_after(driver, Request::FixOffline, |it| {
+        _ = it.cluster.with_failed_disk.insert(NodeId(3))
+    });
+    assert!(notes.contains("more partitions need a change"), "{notes}");
+}
+
+#[test]
+fn lagging_successor_needs_a_new_plan_for_a_demotion() {
+    let mut driver = cluster_to_drain();
+    set_replicas(&mut driver, 0, &[0, 1, 2]);
+    driver.plan = vec![(partition(0), NodeId::list(&[2, 1, 0]))];
+    let lags: Change =
+        |it| it.cluster.partitions.get_mut(&partition(0)).unwrap().in_sync.truncate(2);
+    let notes = notes_after(driver, Request::DemoteBrokers(vec![NodeId(0)]), lags);
+    assert!(notes.contains("broker 2 should lead"), "{notes}");
+}

@@ -366,6 +366,7 @@ impl Cluster {
                 leader_epoch: 0,
                 bytes: 0,
                 bytes_to_copy: 0,
+                offline: Vec::new(),
                 directories: it.replicas.iter().filter(|_| has_disks).map(disk).collect(),
                 next_directories: it.copying.iter().map(|id| (*id, DISKS[1].to_owned())).collect(),
                 in_sync: it.replicas.iter().copied().filter(|id| self.alive.contains(id)).collect(),
@@ -378,6 +379,7 @@ impl Cluster {
         ObservedCluster {
             metadata_directories: self.alive.get(&DRAINED).map(|_| directory).into_iter().collect(),
             disks: BTreeMap::new(),
+            with_failed_disk: Default::default(),
             cordoned: BROKERS.into_iter().filter(|id| self.is_cordoned(*id)).collect(),
             can_cordon: self.alive.iter().copied().filter(|_| self.can_cordon).collect(),
             listed: self.alive.iter().copied().collect(),
