@@ -246,13 +246,6 @@ impl AsLeader<'_> {
             return Decision::Refuse(error);
         }
         match self.log.validate_offset_and_epoch(requested.offset, requested.last_epoch) {
-            // A backup must not skip records. Kafka's rule sends a snapshot for each epoch before the oldest snapshot.
-            FetchPosition::Snapshot(_)
-                if requested.replica.is_none()
-                    && self.log.continues(requested.offset, requested.last_epoch) =>
-            {
-                Decision::Records
-            }
             FetchPosition::Snapshot(id) => Decision::Snapshot(id),
             FetchPosition::Diverging(at) => Decision::Diverging(at),
             FetchPosition::Valid if requested.offset < self.end_for_fetches() => Decision::Records,

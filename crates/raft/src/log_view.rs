@@ -257,13 +257,6 @@ impl LogView {
         }
     }
 
-    /// Whether this log has the last record of the fetcher and the next one, with no recovery in between.
-    pub fn continues(&self, fetch_offset: Offset, last_fetched_epoch: Epoch) -> bool {
-        (self.start + 1..self.persisted).contains(&fetch_offset)
-            && self.epoch_before(fetch_offset) == Some(last_fetched_epoch)
-            && self.validate_pre_recovery_fetch(fetch_offset, last_fetched_epoch).is_none()
-    }
-
     /// Checks a replica that was not part of a recovery (`quorate recover`) and has all records that were kept, or
     /// lost ones.
     ///

@@ -131,19 +131,6 @@ fn positions_in_log_starting_at_snapshot() {
 }
 
 #[test]
-fn backup_gets_the_records_before_the_oldest_snapshot() {
-    let mut leader = leading(0, &[(2, 0), (4, 6)], 9, &[(8, 4)]);
-    assert_eq!(answer(&mut leader, 5, 2), Answer::Snapshot(8, 4));
-    for (offset, epoch, expected) in [(5, 2, true), (6, 2, true), (7, 2, false), (5, 1, false)] {
-        let mut request = fetch_by(key(2), 9, offset, epoch);
-        request.replica_state = Default::default();
-        let actions = leader.ask(18, PeerRequest::Fetch(request));
-        let has_records = actions.iter().any(|it| matches!(it, Action::RespondFetch { .. }));
-        assert_eq!(has_records, expected, "offset {offset} epoch {epoch}");
-    }
-}
-
-#[test]
 fn leader_names_a_broker_of_another_restore() {
     for (offset, epoch, expected) in [(5, 9_000, true), (1_000_000_005, 9, true), (50, 10, false)] {
         let request = PeerRequest::Fetch(fetch_by(key(77), epoch, offset, epoch));
