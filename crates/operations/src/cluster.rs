@@ -122,8 +122,6 @@ pub struct ObservedPartition {
     pub replicas: Vec<NodeId>,
     /// Those that are in sync.
     pub in_sync: Vec<NodeId>,
-    /// Those on a dead broker or a failed disk, by the metadata.
-    pub offline: Vec<NodeId>,
     /// Its leader, if it has one.
     pub leader: Option<NodeId>,
     /// It rises with each new leader, and when replicas are removed.

@@ -8,6 +8,7 @@ use crate::run::{Goals, REQUESTS_MAX};
 use crate::task::{Phase, TaskId};
 use crate::throttles::set_throttles;
 use crate::view::View;
+use crate::waiting::last_progress_ms;
 use quorate_base::NodeId;
 use std::collections::BTreeMap;
 
@@ -77,13 +78,20 @@ pub(crate) fn between_directories(
 }
 
 /// Why a move between brokers can never end: the disk with its new replica has failed. `None`: there is no such move.
-pub(crate) fn lost_copy(view: &View<'_>, goals: &Goals<'_>) -> Option<String> {
+pub(crate) fn lost_copy(
+    view: &View<'_>,
+    goals: &Goals<'_>,
+    operation: &Operation,
+) -> Option<String> {
+    // A replica that is not yet created is not listed either, and the metadata does not call the lost one offline.
+    let waited_ms = view.wall_ms.saturating_sub(last_progress_ms(operation)).max(0);
+    if u128::from(waited_ms.unsigned_abs()) < view.settings.dead_broker_after.as_millis() {
+        return None;
+    }
     goals.iter().find_map(|(partition, goal)| {
         let state = view.partition(partition).filter(|it| it.target.as_deref() == Some(&goal.to))?;
-        // A replica that is not yet created is not listed either, so the metadata must agree.
-        let broker = state.offline.iter().find(|id| {
-            goal.to.contains(id)
-                && goal.planned.is_some_and(|it| !it.from.contains(id))
+        let broker = goal.to.iter().find(|id| {
+            goal.planned.is_some_and(|it| !it.from.contains(id))
                 && view.cluster.listed.contains(id)
                 && view.cluster.is_on_failed_disk(state, **id)
         })?;

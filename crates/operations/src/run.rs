@@ -113,7 +113,7 @@ fn run(
         let reason = "The records of its plan were changed or deleted. Request a new plan.";
         return fail(operation, reason.to_owned());
     }
-    if let Some(reason) = lost_copy(view, goals) {
+    if let Some(reason) = lost_copy(view, goals, operation) {
         return fail(operation, reason);
     }
     let mut replacements = Replacements::new(view, id, operation.proposal, goals);

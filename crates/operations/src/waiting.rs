@@ -22,7 +22,8 @@ const OTHERS_MOVE: &str = "another administrator's reassignment";
 /// A partition that blocks the operation, and why.
 type Awaited<'a> = (&'a TopicPartition, &'a ObservedPartition, String);
 
-fn last_progress_ms(operation: &Operation) -> i64 {
+/// When the operation began, or last completed a partition.
+pub(crate) fn last_progress_ms(operation: &Operation) -> i64 {
     operation.progress_ms.max(operation.started_ms)
 }
 

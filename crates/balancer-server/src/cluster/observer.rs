@@ -307,7 +307,6 @@ pub fn observed_cluster(state: &ClusterState) -> ObservedCluster {
                 topic_id: info.id,
                 replicas: it.replicas.clone(),
                 in_sync: it.isr.clone(),
-                offline: it.offline.clone(),
                 leader: it.leader,
                 leader_epoch: it.leader_epoch,
                 target: it.is_moving().then(|| it.target()),

@@ -55,8 +55,6 @@ pub struct PartitionInfo {
     pub leader_epoch: i32,
     /// The in-sync replicas.
     pub isr: Vec<NodeId>,
-    /// The replicas on a dead broker or a failed disk.
-    pub offline: Vec<NodeId>,
     /// Brokers that a reassignment adds.
     pub adding: Vec<NodeId>,
     /// Brokers that a reassignment removes.
@@ -285,7 +283,6 @@ fn topics(metadata: &MetadataResponse) -> BTreeMap<String, TopicInfo> {
             leader: Some(NodeId(it.leader_id)).filter(|it_| it.replica_nodes.contains(&it_.0)),
             leader_epoch: it.leader_epoch,
             isr: NodeId::list(&it.isr_nodes),
-            offline: NodeId::list(&it.offline_replicas),
             ..Default::default()
         });
         let partitions: Vec<PartitionInfo> = partitions.collect();

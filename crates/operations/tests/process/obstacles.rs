@@ -432,7 +432,6 @@ fn move_fails_with_the_disk_of_its_new_replica() {
     driver.cluster.partitions.get_mut(&partition(0)).unwrap().replicas.push(NodeId(2));
     driver.pass(MINUTE);
     assert_eq!(driver.status(task).status, TaskStatus::Executing, "it may not exist yet");
-    driver.cluster.partitions.get_mut(&partition(0)).unwrap().offline.push(NodeId(2));
-    driver.pass(MINUTE);
+    driver.pass(2 * MINUTE);
     assert!(reason(&mut driver, task).contains("disk of broker 2"));
 }

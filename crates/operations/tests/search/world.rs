@@ -366,7 +366,6 @@ impl Cluster {
                 leader_epoch: 0,
                 bytes: 0,
                 bytes_to_copy: 0,
-                offline: Vec::new(),
                 directories: it.replicas.iter().filter(|_| has_disks).map(disk).collect(),
                 next_directories: it.copying.iter().map(|id| (*id, DISKS[1].to_owned())).collect(),
                 in_sync: it.replicas.iter().copied().filter(|id| self.alive.contains(id)).collect(),
