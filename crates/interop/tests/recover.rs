@@ -139,7 +139,9 @@ fn two_of_three(mut quorum: Quorum) -> TestResult<()> {
     let copy = done.out.lines().find_map(|line| line.strip_prefix("  copy of what was there: "));
     let copy = PathBuf::from(copy.and_then(|it| it.split(" (").next()).unwrap_or_default());
     for (path, bytes) in &untouched {
-        let copied = copy.join(path.strip_prefix(&dir).expect("is below it"));
+        // Only a controller that has run for a while has this file. A recovery leaves it in place.
+        let root = if path.ends_with("quorate.observations") { &dir } else { &copy };
+        let copied = root.join(path.strip_prefix(&dir).expect("is below it"));
         ensure!(fs::read(&copied).is_ok_and(|it| it == *bytes), "{} is not copied", path.display());
     }
     quorum.quorate(&["fsck", &dir.display().to_string()])?.ends_with(0, "[voters-replaced]")?;
