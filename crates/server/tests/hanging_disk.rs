@@ -379,10 +379,11 @@ fn hands_over_after(fault: fn(&HangingDisk)) {
         Duration::ZERO,
         "metadata.log.max.record.bytes.between.snapshots=1",
     );
-    wait_for("all have started", || voters.iter().try_for_each(|it| it.leader().map(drop)));
-    voters.iter().for_each(|it| fault(&it.disk));
-    let fetch = || {
-        let leader = voters[0].leader()?;
+    // A voter that still needs the leader's snapshot could not take over.
+    let is_ready = |it: &Voter| it.get("/readyz").is_some_and(|it| it.0 == 200);
+    wait_for("all are ready", || voters.iter().all(is_ready).then_some(()));
+    let fetch = |leader: usize| {
+        fault(&voters[leader].disk);
         let names =
             FileDisk.list(&home.path().join(format!("{leader}/__cluster_metadata-0"))).ok()?;
         let id =
@@ -408,13 +409,24 @@ fn hands_over_after(fault: fn(&HangingDisk)) {
         }))
     };
     let mut fetching = None::<std::thread::JoinHandle<()>>;
+    let mut keep_fetching =
+        |from| fetching = fetching.take().filter(|it| !it.is_finished()).or_else(|| fetch(from));
     let has_resigned =
         |it: &Voter| it.get("/status").is_some_and(|it| it.1.contains("because its disk hangs"));
     let old = wait_for("the leader resigns", || {
-        fetching = fetching.take().filter(|it| !it.is_finished()).or_else(fetch);
-        voters.iter().position(has_resigned)
+        // In this order, the successor never gets the fault. It would hand the leadership back.
+        let leader = voters[0].leader()?;
+        let old = voters.iter().position(has_resigned);
+        if old.is_none() {
+            keep_fetching(leader);
+        }
+        old
     });
-    wait_for("another one leads", || voters[0].leader().filter(|it| *it != old));
+    // On a busy machine, the old leader may win the election. It resigns again only if its reads still fail.
+    wait_for("another one leads", || {
+        keep_fetching(old);
+        voters[0].leader().filter(|it| *it != old)
+    });
 }
 
 #[test]
