@@ -8,7 +8,7 @@ use crate::responses::{TOPIC, respond};
 use crate::uncounted::{lacks_pass, voter_without_pass};
 use crate::voter_set::known_directory;
 use crate::{Action, LogRead, RequestId};
-use quorate_base::{NodeId, Offset, OffsetAndEpoch, RESTORE_OFFSET_MARGIN, ReplicaKey, Time, Uuid};
+use quorate_base::{NodeId, Offset, OffsetAndEpoch, ReplicaKey, Time, Uuid};
 use quorate_protocol::messages::fetch_request::FetchPartition;
 use quorate_protocol::messages::fetch_response::{
     EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
@@ -221,7 +221,7 @@ impl AsLeader<'_> {
     fn report_other_attempt(&mut self, cx: &mut Cx, replica: ReplicaKey, requested: &FetchParams) {
         let (offset, epoch) = (requested.offset, requested.last_epoch);
         let is_far_ahead = epoch > self.epoch.saturating_add(MISSED_ELECTIONS_MAX)
-            || offset > self.log.end().offset.saturating_add(RESTORE_OFFSET_MARGIN / 2);
+            || self.was_restored_since(OffsetAndEpoch { offset, epoch });
         if is_far_ahead && self.is_leader() && !self.voters().contains(replica) {
             let why = format!(
                 "node {} cannot follow this quorum: its log ends at offset {offset} in epoch {epoch}, far after this one. It has \

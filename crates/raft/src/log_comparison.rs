@@ -81,7 +81,7 @@ impl Raft {
     }
 
     /// Whether a leader's log begins with a backup that was restored since this log ended. The backup may be older than this log.
-    fn was_restored_since(&self, theirs: OffsetAndEpoch) -> bool {
+    pub(crate) fn was_restored_since(&self, theirs: OffsetAndEpoch) -> bool {
         // A deleted log ended at least where its committed records did.
         let end = self.log.end().offset.max(self.ever_committed());
         theirs.offset.saturating_sub(end) >= RESTORE_OFFSET_MARGIN / 2
@@ -379,6 +379,11 @@ impl AsFollower<'_> {
         if until < committed && !gives_up_all {
             self.refuse_log(cx);
             return Err(self.leader_lacks_committed(until));
+        }
+        // A recovered leader was not elected by a majority. So it may lack a record that this voter does not know to be committed.
+        if self.is_voter() && self.has_leader_named_recovery() {
+            self.refuse_leader(cx);
+            return Err(self.recovered_without_this_node());
         }
         let deadline = cx.now.time + self.config.fetch_timeout;
         if let Some(state) = self.state_mut() {

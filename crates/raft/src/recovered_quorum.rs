@@ -57,6 +57,11 @@ impl Raft {
         }
     }
 
+    /// Whether the leader has named such a recovery. For Kafka's leader, this replica only assumes one, in the leader's own epoch.
+    pub(crate) fn has_leader_named_recovery(&self) -> bool {
+        self.recovery_since_log_end().is_some_and(|it| it < self.epoch)
+    }
+
     /// Whether this quorum was recovered after that epoch, and this log no longer shows which records were kept. The epochs of two
     /// restores can be close to each other.
     pub(crate) fn has_forgotten_recovery_since(&self, epoch: Epoch) -> bool {

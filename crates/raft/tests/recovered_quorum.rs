@@ -313,3 +313,27 @@ fn refused_leader_is_not_deposed_because_a_voter_has_no_pre_vote() {
     }
     panic!("it must replace a later leader that does not respond");
 }
+
+/// The voter has acknowledged offsets 7 to 9, and was killed before it saved that they are committed.
+#[test]
+fn voter_keeps_acknowledged_records_that_a_recovery_gave_up() {
+    for (told, refuses) in [(Some(LATER - 1), true), (Some(0), false), (None, false)] {
+        let setup = Setup {
+            dynamic: true,
+            state: Some(epoch(4)),
+            committed: Some(at(7, 2)),
+            last_batches: vec![id_of(&last_batch())],
+            ..Setup::default()
+        };
+        let mut one = setup.start().0;
+        one.ignores_describe = true;
+        let actions = one.ask(1, PeerRequest::BeginQuorumEpoch(begin_request(2, LATER)));
+        let actions = describe_by_leader(&mut one, &actions, told);
+        let (rpc, _) = sent_fetch(&actions).expect("it compares the logs");
+        let diverging_epoch = EpochEndOffset { epoch: 2, end_offset: 7, ..Default::default() };
+        let response = PartitionData { diverging_epoch, ..from(NodeId(2), LATER) };
+        let actions = one.respond_to_fetch(rpc, response);
+        assert_eq!(warnings(&actions).contains("was recovered"), refuses, "{actions:?}");
+        assert_eq!(one.raft.leader().is_none(), refuses, "{told:?}");
+    }
+}
