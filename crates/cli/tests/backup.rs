@@ -462,3 +462,27 @@ fn killed_restore_is_not_formatted_as_a_new_quorum() {
     let server = new.start();
     wait_for("it has the restored log", || committed(&server).filter(|it| *it > 1_000_000));
 }
+
+#[test]
+fn backup_continues_after_an_election_before_the_first_snapshot() {
+    let ((node, first), (other_node, other)) = (lone_quorum(1), lone_quorum(3));
+    let to = node.dir().with_file_name("backup");
+    backup(&first.await_active(), &to).assert_out(0, "everything committed");
+    let (before, end) = (size(&to), wait_for("it leads", || committed(&first)));
+    other.await_active();
+    drop((first, other));
+    let settings = [
+        "metadata.log.max.record.bytes.between.snapshots=20000",
+        "metadata.max.idle.interval.ms=5",
+    ];
+    for (node, is_own) in [(other_node, false), (node, true)] {
+        let server = node.start_with(&settings.map(str::to_owned));
+        let snapshots = Snapshots::new(Arc::new(FileDisk), &node.dir().join(METADATA_DIR));
+        wait_for("the leader offers a snapshot", || {
+            let ids = snapshots.list().ok()?;
+            (ids.iter().filter(|it| it.offset > end).count() > 1).then_some(())
+        });
+        let answer = backup(&server.await_active(), &to);
+        assert_eq!((answer.exit_code == 0, size(&to) > before), (is_own, is_own), "{answer:?}");
+    }
+}

@@ -141,6 +141,8 @@ pub struct LiveLog {
     connection: Option<Connection>,
     /// Whether the leader at this connection has the caller's last batch.
     is_compared: bool,
+    /// Fetches on this connection name at least this last epoch. See [`LiveLog::decline_snapshot`].
+    claimed_epoch: Epoch,
     /// The leader's address in the last response, which is tried before the bootstrap list.
     hint: Option<String>,
     leader_id: Option<NodeId>,
@@ -160,6 +162,7 @@ impl LiveLog {
             options,
             connection: None,
             is_compared: false,
+            claimed_epoch: 0,
             hint: None,
             leader_id: None,
             epoch: 0,
@@ -235,7 +238,7 @@ impl LiveLog {
                 Ok(connection) => {
                     tried.insert((connection.address().to_owned(), self.epoch));
                     self.connection = Some(connection);
-                    self.is_compared = false;
+                    (self.is_compared, self.claimed_epoch) = (false, 0);
                 }
                 Err(errors) => {
                     errors.iter().for_each(|(address, error)| attempts.add_error(address, error));
@@ -322,7 +325,7 @@ impl LiveLog {
                     partition: 0,
                     current_leader_epoch: self.epoch,
                     fetch_offset: self.end.offset,
-                    last_fetched_epoch: self.end.epoch,
+                    last_fetched_epoch: self.end.epoch.max(self.claimed_epoch),
                     log_start_offset: -1,
                     partition_max_bytes: 0,
                     replica_directory_id: replica
@@ -436,6 +439,8 @@ impl LiveLog {
         };
         let mut probe = LiveLog::resume(options, OffsetAndEpoch::default(), position, epochs);
         (probe.connection, probe.epoch) = (Some(connection), self.epoch);
+        // With epoch 0, it asks for a snapshot on purpose.
+        probe.claimed_epoch = if position.epoch > 0 { self.claimed_epoch } else { 0 };
         let step = probe.poll();
         self.connection = probe.connection.filter(|it| it.address() == address);
         Some(step)

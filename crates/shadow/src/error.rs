@@ -70,7 +70,7 @@ pub enum ShadowError {
     /// The leader's log starts after the end of the copy.
     #[error(
         "records are missing: this copy ends at {ours}, and {leader} offers only its snapshot at {theirs}. The copy was not \
-         renewed for too long, or not since an election before the leader's oldest snapshot. Or the quorum was recovered or restored. Keep this copy: it may be the only one with its records. To \
+         renewed for too long, or the quorum was recovered or restored. Keep this copy: it may be the only one with its records. To \
          follow the quorum as it is now, start a new copy in an empty directory. But if this leader has a new disk, another voter may \
          still have the records: run `quorate quorum transfer-leader`, and try again"
     )]

@@ -288,8 +288,19 @@ impl Mirror {
     /// Checks that the leader's log contains the last batch of this copy.
     fn compare(&mut self, source: &mut LiveLog) -> Result<(), ShadowError> {
         let last = self.last_batch()?;
+        let compared = source.compare(last.as_ref())?;
+        self.accept_comparison(source, compared, last)
+    }
+
+    /// Fails if the leader has another batch than `last`, or has not responded.
+    fn accept_comparison(
+        &mut self,
+        source: &mut LiveLog,
+        compared: Comparison,
+        last: Option<BatchHeader>,
+    ) -> Result<(), ShadowError> {
         let leader = leader(source);
-        let why = match (source.compare(last.as_ref())?, last) {
+        let why = match (compared, last) {
             (Comparison::Different, Some(last)) => format!(
                 "the record at offset {} in epoch {} is another one",
                 last.base_offset, last.partition_leader_epoch
@@ -357,6 +368,14 @@ impl Mirror {
             return Err(ShadowError::lost_history(leader(source), end, id));
         }
         if end.offset > 0 && !self.may_skip {
+            if let Some(last) = self.last_batch()? {
+                let compared = source.decline_snapshot(id, &last)?;
+                if compared != Comparison::Deleted {
+                    return self
+                        .accept_comparison(source, compared, Some(last))
+                        .map(|()| Step::Idle);
+                }
+            }
             return Err(ShadowError::Gap { leader: leader(source), ours: end, theirs: id });
         }
         if !self.fetch_snapshot(source, id)? {

@@ -5,7 +5,7 @@
 //! caller has. Replicas copy batches byte for byte.
 
 use super::{LiveError, LiveLog, Step};
-use quorate_base::OffsetAndEpoch;
+use quorate_base::{OffsetAndEpoch, RECOVERY_EPOCH_GAP};
 use quorate_protocol::batch::BatchHeader;
 
 /// What the leader has at the position of a batch.
@@ -25,6 +25,29 @@ impl LiveLog {
     /// Whether [`LiveLog::compare`] has found the caller's last batch in the log of the connected leader.
     pub fn is_compared(&self) -> bool {
         self.is_compared
+    }
+
+    /// Asks for the records before a snapshot that the leader has offered. With [`Comparison::Same`], the next polls return them.
+    ///
+    /// A leader offers a snapshot to a fetcher whose last epoch is before that of its oldest snapshot, even if it still has the
+    /// records. So this log names the snapshot's epoch instead, and checks by itself that the leader has the caller's last batch.
+    /// It does not do that across a recovery.
+    pub fn decline_snapshot(
+        &mut self,
+        offered: OffsetAndEpoch,
+        last: &BatchHeader,
+    ) -> Result<Comparison, LiveError> {
+        if offered.epoch <= self.end.epoch.max(self.claimed_epoch)
+            || offered.epoch.saturating_sub(self.end.epoch) >= RECOVERY_EPOCH_GAP
+        {
+            return Ok(Comparison::Deleted);
+        }
+        self.claimed_epoch = offered.epoch;
+        let compared = self.compare(Some(last));
+        if !matches!(compared, Ok(Comparison::Same)) {
+            self.claimed_epoch = 0;
+        }
+        compared
     }
 
     /// Compares the caller's last batch with the batch in the leader's log. `None` if the caller has no batch. Needs a
