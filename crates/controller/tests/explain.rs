@@ -534,3 +534,20 @@ fn missing_partition_has_no_explanation() {
     let topic = image.topics.by_name("foo").expect("it exists");
     assert!(explain(&told.chronicle, &ControllerConfig::default(), topic, 7).is_none());
 }
+
+#[test]
+fn recovery_explains_only_what_it_changes() {
+    let mut told = Told::new(plain(), Scope::Topic("foo".into()));
+    told.fence(1);
+    let whole = told.desk.image.to_records().find_map(|(record, _)| match record {
+        MetadataRecord::Partition(it) => Some(it),
+        _ => None,
+    });
+    let mut whole = whole.expect("it has a partition");
+    let topic = whole.topic_id;
+    whole.isr.retain(|id| *id != 3);
+    told.apply(MetadataRecord::Partition(whole));
+    let past = told.chronicle.past(topic, 0);
+    let causes = [past.leader, past.isr].map(|it| it.expect("it is known").cause.to_string());
+    assert_eq!(causes, ["broker 1 was fenced", "the quorum was recovered"]);
+}

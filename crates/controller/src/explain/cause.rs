@@ -33,6 +33,8 @@ pub struct Event {
 pub enum Cause {
     /// The partition was created.
     Created,
+    /// `quorate recover` changed the partition.
+    Recovered,
     /// The broker's session ended, or it asked to be fenced.
     Fenced(NodeId),
     /// The broker's registration was removed.
@@ -66,11 +68,12 @@ pub enum Cause {
 }
 
 impl Cause {
-    /// Whether a request can cause this directly. All other causes are events of brokers.
+    /// Whether a request can cause this directly. All other causes are events of brokers, or a recovery.
     pub(super) fn can_be_requested(&self) -> bool {
         !matches!(
             self,
-            Cause::Fenced(_)
+            Cause::Recovered
+                | Cause::Fenced(_)
                 | Cause::Restarted(_)
                 | Cause::ShutDown(_)
                 | Cause::DirectoryFailed(_)

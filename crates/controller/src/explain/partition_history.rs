@@ -175,12 +175,19 @@ impl PartitionHistory {
         self.opened_by = opening(record);
         let broker = broker_of(record);
         let before = broker.and_then(|id| self.image_broker(id));
+        let replaced = match record {
+            MetadataRecord::Partition(it) => self.partition((it.topic_id, it.partition_id)),
+            _ => None,
+        };
         let replayed = self.replayer.apply(record)?;
         if let Some(id) = broker {
             self.note_broker(at, id, before);
         }
         match record {
-            MetadataRecord::Partition(it) => self.created(at, (it.topic_id, it.partition_id)),
+            MetadataRecord::Partition(it) => match replaced {
+                Some(before) => self.recovered(at, (it.topic_id, it.partition_id), before),
+                None => self.created(at, (it.topic_id, it.partition_id)),
+            },
             MetadataRecord::RemoveTopic(it) => {
                 self.pasts.partitions.retain(|(topic, _), _| *topic != it.topic_id);
             }
@@ -229,6 +236,13 @@ impl PartitionHistory {
             ..PartitionEvents::default()
         };
         self.pasts.partitions.insert(key, past);
+    }
+
+    /// Only `quorate recover` writes a whole partition that exists already.
+    fn recovered(&mut self, at: LogPosition, key: Key, before: Partition) {
+        if let Some(after) = self.partition(key).filter(|_| self.follows(key.0)) {
+            self.keep(key, &Change { at, before, after }, Cause::Recovered);
+        }
     }
 
     fn changed(&mut self, key: Key, change: Change) {

@@ -29,6 +29,7 @@ impl Display for Cause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Cause::Created => f.write_str("the partition was created"),
+            Cause::Recovered => f.write_str("the quorum was recovered"),
             Cause::Fenced(id) => write!(f, "broker {id} was fenced"),
             Cause::Unregistered(id) => write!(f, "broker {id} was unregistered"),
             Cause::Restarted(id) => write!(f, "broker {id} was restarted"),
