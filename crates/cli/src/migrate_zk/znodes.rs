@@ -57,6 +57,7 @@ impl ZooKeeper {
     /// The same for only the cluster id and the running brokers.
     pub fn read_brokers(&self) -> Result<(Znodes, Rights), Failure> {
         self.read_with(|session| {
+            session.sync()?;
             let mut znodes = Znodes::default();
             let first =
                 [Read::Data(path::CLUSTER_ID.into()), Read::Children(path::BROKER_IDS.into())];
