@@ -135,7 +135,8 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     out!("{}", summary::text(&restored));
     if restored.backup_end.epoch > attempt.leader_epoch() {
         outln!(
-            "\nWARNING: the backup's epoch is ahead of the clock, as after repeated recoveries. So each restore of it gets the same epoch. If \
+            "\nWARNING: the backup's epoch is ahead of this machine's clock. Either the clock is behind, or recoveries or a hostile request \
+             have raised the epoch. So two restores of this backup may get the same epoch. If \
              brokers have followed an earlier one, stop them, and move their __cluster_metadata-0 away. Otherwise they keep its metadata."
         );
     }

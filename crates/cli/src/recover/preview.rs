@@ -197,6 +197,8 @@ pub fn done_text(plan: &Plan, done: &RecoveryResult) -> String {
     out
 }
 
+const NEW_BACKUP: &str = "If you run `quorate backup`, give it a new directory.";
+
 fn write_done(out: &mut String, plan: &Plan, done: &RecoveryResult) -> std::fmt::Result {
     writeln!(out, "\nDone.")?;
     for it in &done.backups {
@@ -298,9 +300,7 @@ fn next_steps(plan: &Plan, removed: &[String]) -> Vec<String> {
         ));
     }
     steps.push(format!("{start} `quorate quorum --bootstrap {list} status` shows the quorum."));
-    steps.push(
-        "Restart the brokers. If you run `quorate backup`, give it a new directory.".to_owned(),
-    );
+    steps.push(format!("Restart the brokers. {NEW_BACKUP}"));
     if !removed.is_empty() {
         steps.push(format!(
             "For node {}: `quorate quorum replace-controller --config FILE` on its machine.",
@@ -322,7 +322,7 @@ fn static_steps(ids: &[NodeId], start: &str, removed: &[String]) -> Vec<String> 
     let list = list.join(",");
     let mut steps = vec![
         format!("On every controller and broker: controller.quorum.voters={list}"),
-        format!("{start} Then restart the brokers."),
+        format!("{start} Then restart the brokers. {NEW_BACKUP}"),
     ];
     let mut voters = list;
     for id in removed {
