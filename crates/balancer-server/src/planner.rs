@@ -256,7 +256,8 @@ fn exclusions(
     settings: &Settings,
 ) -> Result<Exclusions, String> {
     let mut exclusions = Exclusions::default();
-    if let Some(pattern) = parameters.excluded_topics.as_ref().or(settings.excluded_topics.as_ref())
+    if let Some(pattern) =
+        parameters.excluded_topics.as_ref().or(settings.operations.excluded_topics.as_ref())
     {
         let names = cluster.topics.iter().map(|it| it.name.as_str());
         let found = Search::begin().matching(pattern, names);

@@ -50,8 +50,6 @@ pub struct Settings {
     pub healing: Healing,
     /// `webserver.*` and other settings of the API.
     pub api: ApiSettings,
-    /// `topics.excluded.from.partition.movement`: for requests without `excluded_topics`.
-    pub excluded_topics: Option<String>,
     /// The names of settings in the file that have no effect.
     pub ignored: Vec<String>,
 }
@@ -108,7 +106,6 @@ impl Settings {
             plans,
             healing: healing(read),
             api: ApiSettings::read(read.get, read.problems),
-            excluded_topics: excluded_topics(read),
             ignored: Vec::new(),
         }
     }
@@ -313,6 +310,7 @@ fn operations(read: &mut Reader<'_>) -> OperationSettings {
         take_over_after: read.millis("quorate.balancer.take.over.ms"),
         dead_broker_after: read.millis("quorate.balancer.dead.broker.ms"),
         stalled_after: read.millis("quorate.balancer.stalled.ms"),
+        excluded_topics: excluded_topics(read),
         ..OperationSettings::default()
     }
 }
@@ -524,7 +522,7 @@ mod tests {
     fn settings_without_effect_are_named() {
         let text = "topics.excluded.from.partition.movement=a.*\ndefault.goals=X\nquorate.balancer.dead.brokers.ms=1\n";
         let settings = parsed(text).unwrap();
-        assert_eq!(settings.excluded_topics.as_deref(), Some("a.*"));
+        assert_eq!(settings.operations.excluded_topics.as_deref(), Some("a.*"));
         assert_eq!(settings.ignored, ["default.goals", "quorate.balancer.dead.brokers.ms"]);
         let in_quorum =
             parsed(&format!("process.roles=controller\nquorate.balancer.enable=true\n{text}"));

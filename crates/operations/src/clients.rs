@@ -299,7 +299,7 @@ impl Clients {
                 return;
             }
             (RunDecision::Approve(proposal), Some(cluster)) => {
-                let why = outdated_plan(cx.contents, proposal, cluster);
+                let why = outdated_plan(cx.contents, cx.settings, proposal, cluster);
                 if let Some(why) = why.filter(|_| !mutated!(cx.settings, RunsOutdatedPlan)) {
                     if let Some(broker) = stopped_broker(cx.contents, proposal, cluster) {
                         return self.retry(number, pending, no_new_plan(&why, broker), cx);
@@ -583,8 +583,9 @@ fn proposal_records(
     }
     let left_out = count_left_out(&call.parameters.request, &moves, &plan.cluster);
     let (version, call, digest) = (VERSION, call.clone(), Some(digest::of_moves(&moves)));
+    let (excluded, other) = (cx.settings.excluded_topics.clone(), other());
     let proposal =
-        Proposal { version, call, read_end, parts, digest, left_out, report, other: other() };
+        Proposal { version, call, read_end, parts, digest, left_out, excluded, report, other };
     records.push(Record::Proposal(id, Arc::new(proposal)));
     records
 }

@@ -5,6 +5,7 @@ use crate::contents::{Contents, MB};
 use crate::record::{Operation, OperationPhase, PartitionMove, Proposal};
 use crate::request::Call;
 use crate::restrictions::Restricted;
+use crate::settings::Settings;
 use crate::task::TaskId;
 use crate::view::{Goal, goals};
 use quorate_balancer::Request;
@@ -14,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Why a proposal must not be executed any more. `None`: it is still valid.
 pub(crate) fn outdated_plan(
     contents: &Contents,
+    settings: &Settings,
     proposal: TaskId,
     cluster: &ObservedCluster,
 ) -> Option<String> {
@@ -24,6 +26,9 @@ pub(crate) fn outdated_plan(
     }
     if let Some(task) = ended_after(contents, *made) {
         return Some(format!("task {task} has changed the cluster since then"));
+    }
+    if it.call.parameters.excluded_topics.is_none() && it.excluded != settings.excluded_topics {
+        return Some("topics.excluded.from.partition.movement has changed".to_owned());
     }
     let moves = contents.moves_of(proposal)?;
     if let Some(broker) = started_broker(it, &moves, cluster) {

@@ -95,6 +95,9 @@ pub struct Proposal {
     /// Partitions that were not as the request wants them, and that the plan leaves as they are.
     #[serde(default)]
     pub left_out: u64,
+    /// [`crate::Settings::excluded_topics`] when the plan was made.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub excluded: Option<String>,
     /// The response.
     pub report: Report,
     /// Fields of later versions.

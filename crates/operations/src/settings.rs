@@ -38,6 +38,8 @@ pub struct Settings {
     pub moves_per_record: usize,
     /// For requests that have no limits of their own.
     pub limits: MoveLimits,
+    /// A regular expression for the topics that keep their places, for requests that have none of their own.
+    pub excluded_topics: Option<String>,
     /// The bug that a test put in.
     #[cfg(feature = "mutants")]
     pub mutant: Option<crate::Mutant>,
@@ -60,6 +62,7 @@ impl Default for Settings {
             keep_tasks: Duration::from_secs(24 * 3600),
             tasks_max: 100,
             moves_per_record: 2000,
+            excluded_topics: None,
             limits: MoveLimits {
                 moves_per_broker: Some(10),
                 disk_moves_per_broker: Some(2),

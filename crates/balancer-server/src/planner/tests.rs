@@ -90,7 +90,7 @@ fn removed_broker_stays_empty() {
 #[test]
 fn configured_topics_stay_unless_the_request_names_others() {
     let mut input = input();
-    Arc::make_mut(&mut input.settings).excluded_topics = Some("a".to_owned());
+    Arc::make_mut(&mut input.settings).operations.excluded_topics = Some("a".to_owned());
     let mut request = parameters(Request::Rebalance);
     for expected in ["a", TOPIC] {
         let plan = make_plan(input.clone(), &request).unwrap();

@@ -274,3 +274,15 @@ fn lagging_successor_needs_a_new_plan_for_a_demotion() {
     let notes = notes_after(driver, Request::DemoteBrokers(vec![NodeId(0)]), lags);
     assert!(notes.contains("broker 2 should lead"), "{notes}");
 }
+
+#[test]
+fn other_excluded_topics_need_a_new_plan() {
+    let exclude: Change = |it| {
+        it.restart(Settings { excluded_topics: Some("pay".to_owned()), ..Settings::default() })
+    };
+    let notes = notes_after(cluster_to_drain(), Request::Rebalance, exclude);
+    assert!(notes.contains("partition.movement has changed"), "{notes}");
+    let mut driver = cluster_to_drain();
+    exclude(&mut driver);
+    assert_eq!(notes_after(driver, Request::Rebalance, exclude), "");
+}
