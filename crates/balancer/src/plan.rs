@@ -80,13 +80,26 @@ pub fn plan(
             let unwanted = [&exclusions.restarting[..], &exclusions.cordoned].concat();
             let wanted = with_replication(cluster, changes, &scope, &unwanted)?;
             let scope = Scope::new(&wanted, request, exclusions)?;
-            between_brokers(cluster, &wanted, request, exclusions, settings, scope)
+            // It also moves offline replicas of other topics, but does not depend on that.
+            let asked = Some(changes.iter().map(|it| &*it.0).collect());
+            between_brokers(cluster, &wanted, request, exclusions, settings, scope, asked)
         }
-        _ => between_brokers(cluster, cluster, request, exclusions, settings, scope),
+        Request::FixOffline => {
+            let repair = |scope, asked| {
+                between_brokers(cluster, cluster, request, exclusions, settings, scope, asked)
+            };
+            // One replica without a place must not keep all others offline.
+            repair(scope.clone(), None).or_else(|refusal| {
+                let part = repair(scope, Some(BTreeSet::new())).ok();
+                part.filter(|it| !it.steps.is_empty()).ok_or(refusal)
+            })
+        }
+        _ => between_brokers(cluster, cluster, request, exclusions, settings, scope, None),
     }
 }
 
-/// Plans moves between brokers. `wanted` is the cluster with the required number of replicas.
+/// Plans moves between brokers. `wanted` is the cluster with the required number of replicas. Each replica of the topics in
+/// `asked` must get a place; `None` stands for all topics.
 fn between_brokers(
     cluster: &Cluster,
     wanted: &Cluster,
@@ -94,6 +107,7 @@ fn between_brokers(
     exclusions: &Exclusions,
     settings: &Settings,
     mut scope: Scope,
+    asked: Option<BTreeSet<&str>>,
 ) -> Result<Plan, Refusal> {
     let holds = scope.holds();
     let usage = Usage::of(wanted, &wanted.placement);
@@ -101,11 +115,6 @@ fn between_brokers(
     limits.close_disks(cluster, &exclusions.cordoned_disks);
     let cordoned = find(cluster, &exclusions.cordoned)?;
     scope.leave_cordoned(cluster, wanted, &cordoned);
-    // A change of the replication factor also moves offline replicas of other topics, but does not depend on that.
-    let asked: Option<BTreeSet<&str>> = match request {
-        Request::ChangeReplication(topics) => Some(topics.iter().map(|it| &*it.0).collect()),
-        _ => None,
-    };
     let is_asked =
         |partition: u32| asked.as_ref().is_none_or(|it| it.contains(wanted.name_of(partition).0));
     let leaving = match request {

@@ -118,7 +118,9 @@ proptest! {
         let Some(plan) = try_plan(&cluster, &Request::FixOffline, &Exclusions::default()) else { return Ok(()) };
         let (left, _) = changes(&cluster, &plan);
         prop_assert!(left.iter().all(|it| *it == 0));
-        prop_assert!(plan.left.is_empty());
+        let is_offline = |it: &u32| plan.placement.partition(*it).replicas.contains(&0);
+        let offline = (0..u32::try_from(cluster.partitions()).unwrap()).filter(is_offline);
+        prop_assert!(offline.eq(plan.left.iter().map(|it| it.partition)));
     }
 
     #[test]

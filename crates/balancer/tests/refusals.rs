@@ -143,3 +143,17 @@ fn arrival_on_a_full_broker_needs_room() {
         assert_eq!((plan.steps.len(), plan.needs_room.contains(&(0, 1))), (2, needs_room));
     }
 }
+
+#[test]
+fn offline_replicas_move_although_one_has_no_place() {
+    let mut small = Small::equal(3, 1000.0);
+    small.dead = vec![2];
+    small.add("a", load(10.0), &[0, 1, 2]);
+    let refused = try_plan(&small.build(), &Request::FixOffline).unwrap_err();
+    assert!(matches!(refused, Refusal::TooFewBrokers { .. }), "{refused}");
+    small.add("b", load(10.0), &[0, 2]);
+    let plan = try_plan(&small.build(), &Request::FixOffline).unwrap();
+    assert_eq!(plan.steps, [1]);
+    let left: Vec<_> = plan.left.iter().map(|it| (it.partition, &it.reason)).collect();
+    assert_eq!(left, [(0, &Reason::NoPlace)]);
+}

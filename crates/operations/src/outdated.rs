@@ -143,7 +143,7 @@ pub(crate) fn result_holds(contents: &Contents, task: TaskId, cluster: &Observed
 }
 
 /// Whether a partition is as a request wants it.
-fn is_reached(
+pub(crate) fn is_reached(
     request: &Request,
     topic: &str,
     it: &ObservedPartition,

@@ -8,7 +8,7 @@ use crate::digest;
 use crate::disks::{between_directories, lost_copy};
 use crate::ending::{STOPPED, fail, finish, names, stop};
 use crate::mutant::mutated;
-use crate::outdated::{is_moved_by_others, is_same_set};
+use crate::outdated::{is_moved_by_others, is_reached, is_same_set};
 use crate::own_topics::is_own_topic;
 use crate::pacing::{election, moves_to_start, without_room};
 use crate::rebuild::{check_new_copy, danger, given_up, next_replicas};
@@ -18,6 +18,7 @@ use crate::task::{Phase, TaskId};
 use crate::throttles::set_throttles;
 use crate::view::{Goal, View};
 use crate::waiting::note_waiting;
+use quorate_balancer::Request;
 use quorate_base::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -176,7 +177,8 @@ fn run(
         let failure = stranded(view, goals, &removed)
             .or_else(|| given_up(view, operation))
             // A removal has reached its goal when its brokers are empty.
-            .or_else(|| refused(view, id, goals, operation).filter(|_| removed.is_empty()));
+            .or_else(|| refused(view, id, goals, operation).filter(|_| removed.is_empty()))
+            .or_else(|| still_offline(view, operation));
         match failure {
             Some(reason) => fail(operation, reason),
             None => finish(view, OperationPhase::Completed, operation, decision),
@@ -197,6 +199,25 @@ fn stranded(view: &View<'_>, goals: &Goals<'_>, removed: &BTreeSet<NodeId>) -> O
             "No broker leads {}, so their data cannot be copied. All other moves are done. Start the brokers that have \
              their replicas, then request a new plan.",
             names(&stranded)
+        )
+    })
+}
+
+/// Names the partitions that still have offline replicas, after a plan that could repair only a part. `None`: there are none.
+fn still_offline(view: &View<'_>, operation: &Operation) -> Option<String> {
+    let (_, proposal) = view.contents.proposals.get(&operation.proposal)?;
+    let request = &proposal.call.parameters.request;
+    if *request != Request::FixOffline || proposal.left_out == 0 {
+        return None;
+    }
+    let at_rest = view.cluster.partitions.iter().filter(|(_, it)| it.target.is_none());
+    let offline = at_rest.filter(|(name, it)| !is_reached(request, &name.topic, it, view.cluster));
+    let offline: Vec<&TopicPartition> = offline.map(|(name, _)| name).collect();
+    (!offline.is_empty()).then(|| {
+        format!(
+            "All planned moves are done, but replicas of {} are still offline. The notes of the plan say why. Add a broker, or \
+             restart their broker without any failed disk. Then request a new plan.",
+            names(&offline)
         )
     })
 }
