@@ -102,12 +102,10 @@ fn least_useful(
         usage.get(broker, Figure::Disk) / cluster.disk_mb(broker).max(f64::MIN_POSITIVE)
     };
     let is_offline = |at: usize| {
-        let disk =
-            cluster.disks_of(broker(slots[at])).get(cluster.placement.disk(index_u32(slots[at])));
         let broker = &cluster.brokers[usize::from(broker(slots[at]))];
         broker.state != BrokerState::Alive
             || unwanted.contains(&broker.id)
-            || disk.is_some_and(|it| !it.is_alive)
+            || cluster.is_on_failed_disk(index_u32(slots[at]))
     };
     let candidates = (0..slots.len()).filter(|at| slots[*at] != leader || is_offline(*at));
     let order = |a: &usize, b: &usize| {

@@ -235,9 +235,8 @@ impl Scope {
         (0..index_u32(cluster.partitions())).filter(move |partition| {
             cluster.placement.slots(*partition).all(|slot| {
                 let broker = cluster.placement.brokers[slot];
-                let disk = cluster.disks_of(broker).get(cluster.placement.disk(index_u32(slot)));
                 cluster.brokers[usize::from(broker)].state != BrokerState::Alive
-                    || disk.is_some_and(|it| !it.is_alive)
+                    || cluster.is_on_failed_disk(index_u32(slot))
                     || self.out_of_sync.contains(&(*partition, broker))
             })
         })
@@ -295,10 +294,7 @@ fn on_dead_disks(cluster: &Cluster) -> Vec<u32> {
     if cluster.disks.iter().all(|disk| disk.is_alive) {
         return Vec::new();
     }
-    let is_dead = |(slot, broker): &(u32, &BrokerIndex)| {
-        let disk = cluster.placement.disk(*slot);
-        cluster.disks_of(**broker).get(disk).is_some_and(|disk| !disk.is_alive)
-    };
-    let slots = (0..).zip(&cluster.placement.brokers);
-    slots.filter(is_dead).map(|(slot, _)| slot).collect()
+    (0..index_u32(cluster.placement.brokers.len()))
+        .filter(|it| cluster.is_on_failed_disk(*it))
+        .collect()
 }

@@ -116,6 +116,12 @@ impl Cluster {
         &self.disks[self.first_disk[broker] as usize..self.first_disk[broker + 1] as usize]
     }
 
+    /// Whether the replica in this slot of the placement is on a disk that has failed.
+    pub(crate) fn is_on_failed_disk(&self, slot: u32) -> bool {
+        let disks = self.disks_of(self.placement.brokers[slot as usize]);
+        disks.get(self.placement.disk(slot)).is_some_and(|it| !it.is_alive)
+    }
+
     /// The index of a broker's first disk in `disks`.
     pub(crate) fn first_disk(&self, broker: BrokerIndex) -> usize {
         self.first_disk[usize::from(broker)] as usize
