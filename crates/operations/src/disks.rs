@@ -8,7 +8,6 @@ use crate::run::{Goals, REQUESTS_MAX};
 use crate::task::{Phase, TaskId};
 use crate::throttles::set_throttles;
 use crate::view::View;
-use crate::waiting::last_progress_ms;
 use quorate_base::NodeId;
 use std::collections::BTreeMap;
 
@@ -36,7 +35,7 @@ pub(crate) fn between_directories(
     let mut waiting = Vec::new();
     for ((partition, broker), directory) in wanted {
         let Some(state) = view.partition(partition) else { continue };
-        if view.cluster.listed.contains(&broker) && view.cluster.is_on_failed_disk(state, broker) {
+        if view.has_lost_replica(partition, broker) {
             let reason = format!(
                 "The disk with {partition} of broker {broker} has failed. Fix the offline replicas, and keep the disk until that is \
                  done: it may have the last copy of a partition."
@@ -77,25 +76,13 @@ pub(crate) fn between_directories(
     true
 }
 
-/// Why a move between brokers can never end: the disk with its new replica has failed. `None`: there is no such move.
-pub(crate) fn lost_copy(
-    view: &View<'_>,
-    goals: &Goals<'_>,
-    operation: &Operation,
-) -> Option<String> {
-    // A replica that is not yet created is not listed either, and the metadata does not call the lost one offline.
-    let waited_ms = view.wall_ms.saturating_sub(last_progress_ms(operation)).max(0);
-    if u128::from(waited_ms.unsigned_abs()) < view.settings.dead_broker_after.as_millis() {
-        return None;
-    }
-    goals.iter().find_map(|(partition, goal)| {
-        let state = view.partition(partition).filter(|it| it.target.as_deref() == Some(&goal.to))?;
-        let broker = goal.to.iter().find(|id| {
-            goal.planned.is_some_and(|it| !it.from.contains(id))
-                && view.cluster.listed.contains(id)
-                && view.cluster.is_on_failed_disk(state, **id)
-        })?;
-        Some(format!("The disk of broker {broker} with the new replica of {partition} has failed. Request a new plan."))
+/// Why a move between brokers can never end: it needs a replica on a failed disk. `None`: there is no such move.
+pub(crate) fn lost_copy(view: &View<'_>, goals: &Goals<'_>) -> Option<String> {
+    view.lost.moves.iter().find_map(|partition| {
+        let to = &goals.get(partition)?.to;
+        view.partition(partition).filter(|it| it.target.as_deref() == Some(to))?;
+        let broker = to.iter().find(|id| view.has_lost_replica(partition, **id))?;
+        Some(format!("The move of {partition} needs a disk of broker {broker} that has failed. Request a new plan."))
     })
 }
 

@@ -3,6 +3,7 @@
 use crate::cluster::TopicPartition;
 use crate::record::{KafkaRequest, RequestedMove};
 use crate::view::View;
+use quorate_base::NodeId;
 
 /// The topic with the records of this crate.
 pub const OPERATIONS_TOPIC: &str = "__quorate_operations";
@@ -20,11 +21,14 @@ pub(crate) fn repair_own_topics(view: &View<'_>) -> Vec<KafkaRequest> {
     let mut requests = Vec::new();
     for (partition, state) in view.cluster.partitions.iter().filter(|(it, _)| is_own_topic(it)) {
         let target = state.target.as_ref().unwrap_or(&state.replicas);
-        let alive = target.iter().filter(|id| view.is_alive(**id)).count();
-        let has_data = state.replicas.iter().any(|id| view.is_alive(*id));
+        let is_offline = |id: &NodeId| view.has_lost_replica(partition, *id);
+        let works = |id: &NodeId| view.is_alive(*id) && !is_offline(id);
+        let alive = target.iter().filter(|id| works(id)).count();
+        let has_data = state.replicas.iter().any(works);
         if alive >= target.len().min(2) || !has_data {
             continue;
         }
+        let banned = &banned | &state.replicas.iter().copied().filter(is_offline).collect();
         // Kafka may refuse a list with a cordoned broker.
         let closed = &banned | &view.cluster.cordoned;
         let to = [&closed, &banned].into_iter().find_map(|it| view.replace(partition, target, it));

@@ -114,12 +114,12 @@ fn run(
         let reason = "The records of its plan were changed or deleted. Request a new plan.";
         return fail(operation, reason.to_owned());
     }
-    if let Some(reason) = lost_copy(view, goals, operation) {
-        return fail(operation, reason);
-    }
     let mut replacements = Replacements::new(view, id, operation.proposal, goals);
     if adapt(view, goals, &removed, &mut replacements, operation) {
         return;
+    }
+    if let Some(reason) = lost_copy(view, goals) {
+        return fail(operation, reason);
     }
     if avoid_full_brokers(view, goals, &removed, &mut replacements, operation) {
         return;
@@ -242,7 +242,9 @@ fn refused(
         let successor =
             goal.to.first().filter(|_| state.leader.is_some_and(|id| demoted.contains(&id)));
         let dead = directories().map(|(id, _)| id).chain(successor).find(|id| view.is_lost(**id));
-        let why = refusal.map(str::to_owned).or(dead.map(|id| format!("broker {id} is dead")))?;
+        let why = refusal.map(str::to_owned).or(dead.map(|id| format!("broker {id} is dead")));
+        let offline = successor.filter(|id| view.has_lost_replica(partition, **id));
+        let why = why.or(offline.map(|id| format!("a disk of broker {id} has failed")))?;
         Some((*partition, why))
     });
     let (partitions, reasons): (Vec<&TopicPartition>, Vec<String>) =
@@ -470,7 +472,9 @@ fn elect_leaders(
             continue;
         };
         let request = KafkaRequest::ElectPreferredLeader((*partition).clone());
-        let is_hopeless = view.is_lost(*first) || view.refusal(&request).is_some();
+        let is_hopeless = view.is_lost(*first)
+            || view.has_lost_replica(partition, *first)
+            || view.refusal(&request).is_some();
         if state.leader.is_none_or(|leader| leader == *first) || is_hopeless {
             continue;
         }

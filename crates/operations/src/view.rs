@@ -113,6 +113,15 @@ impl<'a> View<'a> {
         self.lost.brokers.contains(&broker) || !self.cluster.brokers.contains_key(&broker)
     }
 
+    /// Whether nothing should wait for this broker's replica, because its disk has failed.
+    pub fn has_lost_replica(&self, partition: &TopicPartition, broker: NodeId) -> bool {
+        self.cluster.listed.contains(&broker)
+            && self.partition(partition).is_some_and(|it| {
+                self.cluster.is_on_failed_disk(it, broker)
+                    && (it.target.is_none() || self.lost.moves.contains(partition))
+            })
+    }
+
     /// What an operation wants for each partition, in the order of the partitions.
     pub fn goals(&self, operation: &'a Operation) -> BTreeMap<&'a TopicPartition, Goal<'a>> {
         goals(self.contents, operation)

@@ -23,7 +23,7 @@ const OTHERS_MOVE: &str = "another administrator's reassignment";
 type Awaited<'a> = (&'a TopicPartition, &'a ObservedPartition, String);
 
 /// When the operation began, or last completed a partition.
-pub(crate) fn last_progress_ms(operation: &Operation) -> i64 {
+fn last_progress_ms(operation: &Operation) -> i64 {
     operation.progress_ms.max(operation.started_ms)
 }
 

@@ -427,12 +427,12 @@ fn move_fails_with_the_disk_of_its_new_replica() {
     let mut driver = Driver::new(&[&[NodeId(3)]]);
     (driver.plan, driver.holds_moves) = (vec![(partition(0), vec![NodeId(2)])], true);
     let task = driver.task(throttled_removal()).id;
-    driver.pass(MINUTE);
+    driver.pass(4 * MINUTE);
     driver.cluster.with_failed_disk.insert(NodeId(2));
     driver.cluster.partitions.get_mut(&partition(0)).unwrap().replicas.push(NodeId(2));
     driver.pass(MINUTE);
     assert_eq!(driver.status(task).status, TaskStatus::Executing, "it may not exist yet");
-    driver.pass(2 * MINUTE);
+    driver.pass(3 * MINUTE);
     assert!(reason(&mut driver, task).contains("disk of broker 2"));
 }
 

@@ -297,7 +297,7 @@ fn plan(world: &World, parameters: &Parameters, prefers_high: bool) -> Result<Ne
     let removes = matches!(parameters.request, quorate_balancer::Request::RemoveBrokers(_));
     let mut moves = Vec::new();
     for (partition, it) in &cluster.partitions {
-        let stays = |id: &&NodeId| !named.contains(id) && cluster.alive.contains(id);
+        let stays = |id: &&NodeId| !named.contains(id) && it.works_on(id, &cluster.alive);
         let to: Vec<NodeId> = if removes && it.replicas.iter().any(|id| named.contains(id)) {
             let mut to: Vec<NodeId> = it.replicas.iter().filter(stays).copied().collect();
             let mut free: Vec<NodeId> =

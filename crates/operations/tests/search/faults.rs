@@ -53,7 +53,7 @@ fn is_done(world: &World, id: TaskId, operation: &Operation) -> bool {
 }
 
 fn can_die(scenario: &Scenario, broker: NodeId) -> bool {
-    broker == MORTAL && scenario.faults.brokers > 0
+    broker == MORTAL && scenario.faults.brokers + scenario.faults.disks > 0
 }
 
 /// Whether leaders and disks are as planned. Nothing is certain about a broker that may have died meanwhile.
@@ -275,7 +275,7 @@ fn execute_one(
             let Some(it) = world.cluster.partitions.get_mut(partition) else {
                 return (refused("no such partition"), None);
             };
-            if !world.cluster.alive.contains(broker) || !it.replicas.contains(broker) {
+            if !it.works_on(broker, &world.cluster.alive) || !it.replicas.contains(broker) {
                 return (refused("no such replica"), None);
             }
             let is_there = DISKS[usize::from(it.on_second_disk.contains(broker))] == disk;
@@ -291,7 +291,7 @@ fn execute_one(
                 return (refused("no such partition"), None);
             };
             match it.replicas.first() {
-                Some(first) if world.cluster.alive.contains(first) => {
+                Some(first) if it.works_on(first, &world.cluster.alive) => {
                     it.leader = it.leader.map(|_| *first);
                     (KafkaResponse::Accepted, None)
                 }

@@ -66,6 +66,7 @@ fn scenario_from_environment_has_no_fault() {
             "crashes" => faults.crashes = number,
             "brokers" => faults.brokers = number,
             "lost_responses" => faults.lost_responses = number,
+            "disks" => faults.disks = number,
             "stops" => faults.stops = number,
             "waiting_stops" => faults.waiting_stops = number,
             "repeats" => faults.repeats = number,
@@ -101,6 +102,21 @@ fn removal_survives_takeover_crash_and_repeated_request() {
 #[test]
 fn removal_survives_dying_broker() {
     removal_is_correct(2, false, Faults { takeovers: 1, brokers: 2, ..Faults::default() }, &[]);
+}
+
+#[test]
+fn removal_survives_failing_disk() {
+    let faults = Faults { disks: 1, crashes: 1, ..Faults::default() };
+    is_correct(&Scenario { processes: 1, has_details: true, faults, ..Scenario::default() }, &[]);
+}
+
+#[test]
+fn own_topic_survives_failing_disk() {
+    let faults = Faults { disks: 1, ..Faults::default() };
+    is_correct(
+        &Scenario { partitions: 1, has_own_topic: true, faults, ..Scenario::default() },
+        &[],
+    );
 }
 
 #[test]

@@ -269,10 +269,11 @@ fn network_steps(world: &World, out: &mut Steps<'_>) {
 fn cluster_steps(world: &World, out: &mut Steps<'_>) {
     let alive = |ids: &[i32]| ids.iter().all(|id| world.cluster.alive.contains(&NodeId(*id)));
     for (partition, it) in &world.cluster.partitions {
-        let has_data = it.replicas.iter().any(|id| world.cluster.alive.contains(id));
+        let works = |id: &NodeId| it.works_on(id, &world.cluster.alive);
+        let has_data = it.replicas.iter().any(works);
         // Only new replicas must catch up.
         if let Some((to, _)) = &it.target
-            && to.iter().all(|id| world.cluster.alive.contains(id) || it.replicas.contains(id))
+            && to.iter().all(|id| works(id) || it.replicas.contains(id))
             && has_data
         {
             let mut next = world.clone();
@@ -283,12 +284,21 @@ fn cluster_steps(world: &World, out: &mut Steps<'_>) {
             moved.replace_leader(&world.cluster.alive);
             out.add(next, "a move ends", 0, true);
         }
-        for broker in it.copying.iter().filter(|id| world.cluster.alive.contains(id)) {
+        for broker in it.copying.iter().filter(|id| works(id)) {
             let mut next = world.clone();
             let copied = next.cluster.partitions.get_mut(partition).unwrap();
             copied.copying.remove(broker);
             copied.on_second_disk.insert(*broker);
             out.add(next, "a replica is on the other disk", 0, true);
+        }
+        if world.faults.disks > 0 && it.is_on(MORTAL) && works(&MORTAL) {
+            let mut next = world.clone();
+            next.faults.disks -= 1;
+            let hit = next.cluster.partitions.get_mut(partition).unwrap();
+            hit.on_failed_disk = Some(MORTAL);
+            hit.copying.remove(&MORTAL);
+            hit.replace_leader(&world.cluster.alive);
+            out.add(next, "a disk fails", 0, false);
         }
         if world.faults.other_moves == 0 || *partition == own_topic() {
             continue;
@@ -363,7 +373,7 @@ pub fn is_good_end(scenario: &Scenario, world: &World) -> bool {
     // Another administrator's move to a dead broker blocks its partition until that person cancels it.
     let is_blocked = partitions.values().any(|it| {
         it.target.as_ref().is_some_and(|(to, by)| {
-            *by == By::Other && to.iter().any(|id| !world.cluster.alive.contains(id))
+            *by == By::Other && to.iter().any(|id| !it.works_on(id, &world.cluster.alive))
         })
     });
     let needs_cordon = world.is_drained(scenario) && !world.cluster.has_new_broker;
@@ -387,6 +397,6 @@ fn is_settled(world: &World) -> bool {
             *partition == own_topic()
                 || it.is_foreign
                 || it.replicas == *to
-                || to.iter().any(|id| !world.cluster.alive.contains(id))
+                || to.iter().any(|id| !it.works_on(id, &world.cluster.alive))
         })
 }

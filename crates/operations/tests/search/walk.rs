@@ -30,6 +30,7 @@ pub fn walk(seed: u64) {
         other_moves: some(2),
         other_throttles: some(2),
         waiting_stops: some(2),
+        disks: some(2),
         new_brokers: 1,
     };
     // A removed broker is deleted: nothing can be added after that.

@@ -37,12 +37,25 @@ pub struct Partition {
     pub on_second_disk: BTreeSet<NodeId>,
     /// Brokers that copy it there.
     pub copying: BTreeSet<NodeId>,
+    /// This broker has its replica, or a new one, on a disk that has failed.
+    pub on_failed_disk: Option<NodeId>,
 }
 
 impl Partition {
+    /// Whether this broker can read and write the partition.
+    pub fn works_on(&self, broker: &NodeId, alive: &BTreeSet<NodeId>) -> bool {
+        alive.contains(broker) && self.on_failed_disk != Some(*broker)
+    }
+
+    /// Whether this broker has a replica, or gets one.
+    pub fn is_on(&self, broker: NodeId) -> bool {
+        self.replicas.contains(&broker)
+            || self.target.as_ref().is_some_and(|(to, _)| to.contains(&broker))
+    }
+
     /// Another replica leads if the leader cannot.
     pub fn replace_leader(&mut self, alive: &BTreeSet<NodeId>) {
-        let can_lead = |id: &NodeId| alive.contains(id) && self.replicas.contains(id);
+        let can_lead = |id: &NodeId| self.works_on(id, alive) && self.replicas.contains(id);
         if self.leader.is_some_and(|id| !can_lead(&id)) {
             self.leader = self.replicas.iter().copied().find(can_lead).or(self.leader);
         }
@@ -137,6 +150,8 @@ pub struct Faults {
     pub crashes: u8,
     /// A broker dies or returns.
     pub brokers: u8,
+    /// A disk of the broker that may die fails, with one replica.
+    pub disks: u8,
     pub lost_responses: u8,
     pub stops: u8,
     /// Stops whose record waits for a frozen broker.
@@ -253,6 +268,7 @@ impl Scenario {
             leader: self.has_details.then_some(replicas[0]),
             on_second_disk: BTreeSet::new(),
             copying: BTreeSet::new(),
+            on_failed_disk: None,
         };
         let adds = self.operations.first() == Some(&false);
         let places = match (adds, self.has_details) {
@@ -350,6 +366,8 @@ impl Cluster {
     pub fn observe(&self) -> ObservedCluster {
         let broker =
             |id: &NodeId| ObservedBroker { is_alive: self.alive.contains(id), rack: String::new() };
+        let with_failed_disk: BTreeSet<NodeId> =
+            self.partitions.values().filter_map(|it| it.on_failed_disk).collect();
         let of = |it: &Partition| {
             let mut replicas = it.target.as_ref().map(|(to, _)| to.clone()).unwrap_or_default();
             let rest = it.replicas.iter().filter(|id| !replicas.contains(id));
@@ -359,17 +377,21 @@ impl Cluster {
                 let disk = DISKS[usize::from(it.on_second_disk.contains(id))];
                 (*id, disk.to_owned())
             };
-            let has_disks = it.leader.is_some();
-            let first_alive = || it.replicas.iter().copied().find(|id| self.alive.contains(id));
+            let is_listed = |id: &&NodeId| match with_failed_disk.contains(id) {
+                true => it.on_failed_disk != Some(**id),
+                false => it.leader.is_some() && it.replicas.contains(id),
+            };
+            let works = |id: &NodeId| it.works_on(id, &self.alive);
+            let first_alive = || it.replicas.iter().copied().find(works);
             ObservedPartition {
                 topic_id: quorate_base::Uuid::ZERO,
                 leader_epoch: 0,
                 bytes: 0,
                 bytes_to_copy: 0,
-                directories: it.replicas.iter().filter(|_| has_disks).map(disk).collect(),
+                directories: replicas.iter().filter(is_listed).map(disk).collect(),
                 next_directories: it.copying.iter().map(|id| (*id, DISKS[1].to_owned())).collect(),
-                in_sync: it.replicas.iter().copied().filter(|id| self.alive.contains(id)).collect(),
-                leader: it.leader.filter(|id| self.alive.contains(id)).or_else(first_alive),
+                in_sync: it.replicas.iter().copied().filter(works).collect(),
+                leader: it.leader.filter(works).or_else(first_alive),
                 target: it.target.as_ref().map(|(to, _)| to.clone()),
                 replicas,
             }
@@ -378,7 +400,7 @@ impl Cluster {
         ObservedCluster {
             metadata_directories: self.alive.get(&DRAINED).map(|_| directory).into_iter().collect(),
             disks: BTreeMap::new(),
-            with_failed_disk: Default::default(),
+            with_failed_disk: with_failed_disk.clone(),
             cordoned: BROKERS.into_iter().filter(|id| self.is_cordoned(*id)).collect(),
             can_cordon: self.alive.iter().copied().filter(|_| self.can_cordon).collect(),
             listed: self.alive.iter().copied().collect(),
@@ -399,7 +421,9 @@ impl Cluster {
     /// The internal topic needs two replicas in sync.
     pub fn is_writable(&self) -> bool {
         let own = self.partitions.get(&own_topic());
-        own.is_none_or(|it| it.replicas.iter().filter(|id| self.alive.contains(id)).count() >= 2)
+        own.is_none_or(|it| {
+            it.replicas.iter().filter(|id| it.works_on(id, &self.alive)).count() >= 2
+        })
     }
 
     /// Whether such an entry of the balancer is left. Only a broker itself can remove its own.
@@ -414,10 +438,7 @@ impl Cluster {
     }
 
     pub fn holds(&self, broker: NodeId) -> bool {
-        self.partitions.values().any(|it| {
-            it.replicas.contains(&broker)
-                || it.target.as_ref().is_some_and(|(to, _)| to.contains(&broker))
-        })
+        self.partitions.values().any(|it| it.is_on(broker))
     }
 }
 
