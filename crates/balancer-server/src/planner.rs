@@ -145,6 +145,13 @@ fn plan_without(
             "Brokers {silent:?} have not listed their log directories. So sizes may be old or 0, and a disk may get too full. Request the plan again."
         ));
     }
+    let failed = &input.observed.with_failed_disk;
+    if !failed.is_empty() {
+        report.summary.notes.push(format!(
+            "Brokers {:?} have a failed disk. They get only replicas that have no other place.",
+            Vec::from_iter(failed)
+        ));
+    }
     if !exclusions.removed.is_empty() {
         report.summary.notes.push(format!(
             "Brokers {:?} were removed and get nothing. To use them again, add them.",

@@ -127,6 +127,11 @@ fn any_request_is_planned_correctly_or_refused() {
                     Request::RemoveDisks(_) => {
                         !plan.placement.disks_of(partition).any(|it| it == (named, 0))
                     }
+                    // A replica that stays on its broker stays on its disk, whatever the plan says.
+                    Request::FixOffline | Request::Rebalance => {
+                        let works = |it: &u16| before.contains(it) || !old.replicas.contains(it);
+                        new.replicas.len() == old.replicas.len() && new.replicas.iter().all(works)
+                    }
                     Request::PreferredLeaders => new.leader == 0 && new.replicas == old.replicas,
                     Request::ChangeReplication(_) if cluster.name_of(partition).0 == "a" => {
                         // It gives up no working copy while it keeps one that is offline.

@@ -157,3 +157,17 @@ fn offline_replicas_move_although_one_has_no_place() {
     let left: Vec<_> = plan.left.iter().map(|it| (it.partition, &it.reason)).collect();
     assert_eq!(left, [(0, &Reason::NoPlace)]);
 }
+
+#[test]
+fn broker_with_a_failed_disk_gets_only_what_has_no_other_place() {
+    let mut small = Small::equal(4, 1000.0);
+    small.failed_disk = Some((3, "gone"));
+    (0..8).for_each(|_| small.add("a", load(10.0), &[0, 1]));
+    small.add("b", load(10.0), &[0, 1, 2]);
+    let cases = [(Request::Rebalance, vec![]), (Request::RemoveBrokers(vec![NodeId(0)]), vec![8])];
+    for (request, expected) in cases {
+        let plan = try_plan(&small.build(), &request).unwrap();
+        let there = (0..9).filter(|it| plan.placement.partition(*it).replicas.contains(&3));
+        assert_eq!(Vec::from_iter(there), expected, "{request:?}");
+    }
+}

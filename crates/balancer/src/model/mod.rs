@@ -116,6 +116,12 @@ impl Cluster {
         &self.disks[self.first_disk[broker] as usize..self.first_disk[broker + 1] as usize]
     }
 
+    /// The running brokers that have a failed disk.
+    pub(crate) fn with_failed_disk(&self) -> impl Iterator<Item = BrokerIndex> {
+        let running = (0..).zip(&self.brokers).filter(|(_, it)| it.state == BrokerState::Alive);
+        running.map(|(at, _)| at).filter(|at| self.disks_of(*at).iter().any(|it| !it.is_alive))
+    }
+
     /// Whether the replica in this slot of the placement is on a disk that has failed.
     pub(crate) fn is_on_failed_disk(&self, slot: u32) -> bool {
         let disks = self.disks_of(self.placement.brokers[slot as usize]);

@@ -202,9 +202,12 @@ impl<'a> Board<'a> {
     }
 
     /// Whether a replica can move to `to`: the broker has no other replica of this partition, and the replicas are in
-    /// at least as many racks as before.
+    /// at least as many racks as before. A broker with a failed disk only gets its own working replica back.
     #[inline]
     pub(crate) fn may_be_on(&self, partition: u32, from: BrokerIndex, to: BrokerIndex) -> bool {
+        if self.problem.avoids(partition, to) {
+            return false;
+        }
         let racks = self.problem.cluster.racks();
         let rack = racks[usize::from(to)];
         let replicas = self.replicas(partition);

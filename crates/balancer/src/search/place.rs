@@ -18,6 +18,8 @@ const PRICE: f32 = 10.0;
 struct Fit {
     /// The number of other replicas in its rack, as a negative number.
     racks: i32,
+    /// See [`Problem::avoids`].
+    is_healthy: bool,
     /// Whether it can get another replica of this topic.
     has_topic_room: bool,
     /// The benefit for the brokers' figures.
@@ -39,7 +41,7 @@ impl Board<'_> {
                     self.look_at_place(*slot, to, &mut best);
                 }
             }
-            if best.is_none_or(|(fit, _)| fit.racks < 0 || !fit.has_topic_room) {
+            if best.is_none_or(|(fit, _)| fit.racks < 0 || !fit.is_healthy || !fit.has_topic_room) {
                 for to in receivers {
                     self.look_at_place(*slot, *to, &mut best);
                 }
@@ -62,14 +64,17 @@ impl Board<'_> {
         let replicas = self.replicas(self.partition(slot));
         let taken =
             |rack: u16| replicas.iter().any(|it| *it != from && racks[usize::from(*it)] == rack);
-        self.problem.receivers.iter().any(|it| !taken(racks[usize::from(*it)]))
+        let has_lost_it = |it| self.problem.is_offline_on(self.partition(slot), it) == Some(true);
+        self.problem.receivers.iter().any(|it| !taken(racks[usize::from(*it)]) && !has_lost_it(*it))
     }
 
     fn look_at_place(&mut self, slot: u32, to: BrokerIndex, best: &mut Option<(Fit, BrokerIndex)>) {
         let partition = self.partition(slot);
         let from = self.broker(slot);
         let leads = self.leads(partition, slot);
-        if self.replicas(partition).contains(&to) {
+        if self.replicas(partition).contains(&to)
+            || self.problem.is_offline_on(partition, to) == Some(true)
+        {
             return;
         }
         self.evaluations -= 1;
@@ -87,6 +92,7 @@ impl Board<'_> {
         let beside = beside.filter(|it| racks[usize::from(**it)] == rack).count();
         let fit = Fit {
             racks: -i32::try_from(beside).unwrap_or(i32::MAX),
+            is_healthy: !self.problem.avoids(partition, to),
             has_topic_room: self.has_topic_room(partition, to),
             // Prefers brokers that stay inside their limits, and among them the emptiest.
             value: -PRICE * rise - fill,

@@ -36,6 +36,8 @@ pub(crate) struct Problem<'a> {
     homeless: &'a [u32],
     /// The brokers that can get replicas.
     pub receivers: Vec<BrokerIndex>,
+    /// Running brokers with a failed disk.
+    with_failed_disk: Vec<BrokerIndex>,
     /// For each topic, whether its replicas cannot move. Empty if all can.
     fixed_topics: &'a [bool],
     /// The replicas that cannot lead now, by partition and broker.
@@ -109,6 +111,7 @@ impl<'a> Problem<'a> {
             roles,
             homeless: &scope.homeless,
             receivers,
+            with_failed_disk: cluster.with_failed_disk().collect(),
             fixed_topics: &scope.fixed_topics,
             out_of_sync: &scope.out_of_sync,
             unit,
@@ -146,6 +149,21 @@ impl<'a> Problem<'a> {
     pub(crate) fn is_homeless(&self, slot: u32) -> bool {
         let home = self.cluster.placement.brokers[slot as usize];
         !self.roles[usize::from(home)].holds || self.homeless.binary_search(&slot).is_ok()
+    }
+
+    /// Whether the replica that a broker has before the plan is on a failed disk. `None`: it has no replica of this partition.
+    pub(crate) fn is_offline_on(&self, partition: u32, broker: BrokerIndex) -> Option<bool> {
+        let home = &self.cluster.placement;
+        let slot = home.slots(partition).find(|it| home.brokers[*it] == broker)?;
+        Some(self.cluster.is_on_failed_disk(crate::number::index_u32(slot)))
+    }
+
+    /// Whether a replica goes to this broker only if it has no other place. Until its restart, a broker cannot open a partition
+    /// that it has ever had on its failed disk, and it does not say which those are.
+    #[inline]
+    pub(crate) fn avoids(&self, partition: u32, broker: BrokerIndex) -> bool {
+        self.with_failed_disk.contains(&broker)
+            && self.is_offline_on(partition, broker) != Some(false)
     }
 
     /// Whether the request allows this replica to move.

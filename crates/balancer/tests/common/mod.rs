@@ -14,6 +14,8 @@ pub struct Small {
     pub racks: Vec<&'static str>,
     pub hosts: Vec<&'static str>,
     pub dead: Vec<i32>,
+    /// This broker has a second disk with its replicas of this topic. That disk has failed.
+    pub failed_disk: Option<(i32, &'static str)>,
     partitions: Vec<(String, Load, Vec<i32>)>,
 }
 
@@ -47,6 +49,9 @@ impl Small {
             };
             builder.add_broker(broker).unwrap();
             builder.add_disk(NodeId(id), "", *capacity, true).unwrap();
+            if self.failed_disk.is_some_and(|it| it.0 == id) {
+                builder.add_disk(NodeId(id), "/failed", *capacity, false).unwrap();
+            }
         }
         let mut topics: Vec<&str> = self.partitions.iter().map(|it| it.0.as_str()).collect();
         topics.sort_unstable();
@@ -54,7 +59,9 @@ impl Small {
         for topic in topics {
             let of_topic = self.partitions.iter().filter(|it| it.0 == topic);
             for (number, (_, load, replicas)) in (0..).zip(of_topic) {
-                let (load, leader, disks) = (*load, None, &[][..]);
+                let disk = |id: &i32| self.failed_disk.map(|it| u8::from(it == (*id, topic)));
+                let disks = Vec::from_iter(replicas.iter().filter_map(disk));
+                let (load, leader, disks) = (*load, None, &disks[..]);
                 let new = NewPartition {
                     topic,
                     number,
