@@ -137,6 +137,11 @@ fn slow_broker_is_behind_alone() {
     assert_eq!(with(&behind(&[1, 2, 3].map(NodeId)), &[]), [], "the network is slow, not a broker");
     assert_eq!(with(&behind(&[NodeId(2)]), &[1, 5, 9]), [], "new replicas are behind at first");
     assert_eq!(with(&behind(&[NodeId(2)])[..2], &[]), []);
+    let mut small = healthy();
+    small.failed_disk = Some((2, "t"));
+    let (cluster, out_of_sync) = (small.build(), &behind(&[NodeId(2)]));
+    let found = found_with(&Facts { out_of_sync, ..facts(&cluster) }, &Rules::default());
+    assert_eq!(found, [Problem::DeadDisk(NodeId(2), "/failed".to_owned())]);
 }
 
 #[test]

@@ -35,7 +35,10 @@ pub(super) fn slow_brokers(facts: &Facts<'_>, findings: &mut Vec<Finding>) {
         if facts.moving.binary_search(&partition).is_ok() || !alive[usize::from(leader)] {
             continue;
         }
-        for broker in replicas.replicas.iter().filter(|it| **it != leader) {
+        for (slot, broker) in cluster.placement.slots(partition).zip(replicas.replicas) {
+            if *broker == leader || cluster.is_on_failed_disk(index_u32(slot)) {
+                continue;
+            }
             let id = cluster.brokers[usize::from(*broker)].id;
             let is_behind = facts.out_of_sync.binary_search(&(partition, id)).is_ok();
             let count = &mut followers[usize::from(*broker)];
