@@ -25,6 +25,11 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Requests in one record.
 pub(crate) const REQUESTS_MAX: usize = 1000;
 
+/// What an operator can do about partitions without a leader.
+const WITHOUT_LEADER: &str = "Start the brokers that have their replicas, with all their disks, then request a new plan. If a disk is \
+     lost for good, elect another replica: kafka-leader-election.sh --election-type unclean. Do not start the broker without its data \
+     before that: it would lead with empty logs, and the other replicas would delete their records.";
+
 /// What an operation wants for each partition.
 pub(crate) type Goals<'a> = BTreeMap<&'a TopicPartition, Goal<'a>>;
 
@@ -196,8 +201,7 @@ fn stranded(view: &View<'_>, goals: &Goals<'_>, removed: &BTreeSet<NodeId>) -> O
     let stranded: Vec<&TopicPartition> = view.lost.partitions.iter().filter(must_move).collect();
     (!stranded.is_empty()).then(|| {
         format!(
-            "No broker leads {}, so their data cannot be copied. All other moves are done. Start the brokers that have \
-             their replicas, then request a new plan.",
+            "No broker leads {}, so their data cannot be copied. All other moves are done. {WITHOUT_LEADER}",
             names(&stranded)
         )
     })
@@ -213,10 +217,17 @@ fn still_offline(view: &View<'_>, operation: &Operation) -> Option<String> {
     let at_rest = view.cluster.partitions.iter().filter(|(_, it)| it.target.is_none());
     let offline = at_rest.filter(|(name, it)| !is_reached(request, &name.topic, it, view.cluster));
     let offline: Vec<&TopicPartition> = offline.map(|(name, _)| name).collect();
+    let leaderless = Vec::from_iter(offline.iter().filter(|it| view.is_offline(it)));
+    let advice = match leaderless.is_empty() {
+        true => "The notes of the plan say why. If they have no other place, add a broker, and request a new plan.".to_owned(),
+        false => format!(
+            "No broker leads {}. {WITHOUT_LEADER}",
+            names(&leaderless)
+        ),
+    };
     (!offline.is_empty()).then(|| {
         format!(
-            "All planned moves are done, but replicas of {} are still offline. The notes of the plan say why. Add a broker, or \
-             restart their broker without any failed disk. Then request a new plan.",
+            "All planned moves are done, but replicas of {} are still offline. {advice}",
             names(&offline)
         )
     })

@@ -438,10 +438,14 @@ fn move_fails_with_the_disk_of_its_new_replica() {
 
 #[test]
 fn repair_of_only_some_offline_replicas_is_no_success() {
-    let mut driver = Driver::new(&[&NodeId::list(&[0, 3]), &NodeId::list(&[0, 1, 2, 3])]);
-    driver.cluster.with_failed_disk.insert(NodeId(3));
-    driver.plan = vec![(partition(0), NodeId::list(&[0, 1]))];
-    let task = driver.task(ClientRequest::Run(call(Request::FixOffline))).id;
-    driver.pass(MINUTE);
-    assert!(reason(&mut driver, task).contains("replicas of orders-1 are still offline"));
+    for (leader, advice) in [(Some(NodeId(0)), "add a broker"), (None, "Do not start the broker")] {
+        let mut driver = Driver::new(&[&NodeId::list(&[0, 3]), &NodeId::list(&[0, 1, 2, 3])]);
+        driver.cluster.with_failed_disk.insert(NodeId(3));
+        driver.cluster.partitions.get_mut(&partition(1)).unwrap().leader = leader;
+        driver.plan = vec![(partition(0), NodeId::list(&[0, 1]))];
+        let task = driver.task(ClientRequest::Run(call(Request::FixOffline))).id;
+        driver.pass(MINUTE);
+        let why = reason(&mut driver, task);
+        assert!(why.contains("orders-1 are still offline") && why.contains(advice), "{why}");
+    }
 }
