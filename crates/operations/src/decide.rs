@@ -4,7 +4,9 @@ use crate::clean_up;
 use crate::cluster::TopicPartition;
 use crate::contents::Standing;
 use crate::cordon::review_cordons;
+use crate::ending::fail;
 use crate::mutant::mutated;
+use crate::outdated::changes_excluded;
 use crate::record::{
     Broker, ChangedTarget, KafkaRequest, Key, Operation, OperationPhase, OtherFields, Owner,
     Record, RequestedMove, VERSION,
@@ -53,7 +55,11 @@ pub(crate) fn decide(view: &View<'_>) -> Decision {
     match (new, active(view)) {
         // Its first requests are in the same records.
         (Some(new), _) => {
-            let (id, operation) = decision.operations.remove(new);
+            let (id, mut operation) = decision.operations.remove(new);
+            if let Some(reason) = changes_excluded(view.contents, view.settings, operation.proposal)
+            {
+                fail(&mut operation, reason);
+            }
             // The cluster was observed before the operation's first record.
             let view = View { may_complete_removal: false, ..*view };
             run::step(&view, id, &operation, &mut decision);

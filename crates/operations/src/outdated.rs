@@ -2,6 +2,7 @@
 
 use crate::cluster::{ObservedCluster, ObservedPartition};
 use crate::contents::{Contents, MB};
+use crate::own_topics::is_own_topic;
 use crate::record::{Operation, OperationPhase, PartitionMove, Proposal};
 use crate::request::Call;
 use crate::restrictions::Restricted;
@@ -70,6 +71,38 @@ pub(crate) fn outdated_plan(
         let gone = planned.receivers().into_iter().find(|id| !cluster.brokers.contains_key(id))?;
         Some(format!("broker {gone} would get replicas, and has left the cluster"))
     })
+}
+
+/// Why the owner must not begin a plan that another process has made without its excluded topics. `None`: it may.
+pub(crate) fn changes_excluded(
+    contents: &Contents,
+    settings: &Settings,
+    proposal: TaskId,
+) -> Option<String> {
+    let (_, it) = contents.proposals.get(&proposal)?;
+    let parameters = &it.call.parameters;
+    let moves_any_topic = matches!(
+        parameters.request,
+        Request::RemoveBrokers(_)
+            | Request::RemoveDisks(_)
+            | Request::FixOffline
+            | Request::Rebuild { .. }
+    );
+    if moves_any_topic
+        || parameters.excluded_topics.is_some()
+        || it.excluded == settings.excluded_topics
+    {
+        return None;
+    }
+    let excluded =
+        regex_lite::Regex::new(&format!("^(?:{})$", settings.excluded_topics.as_ref()?)).ok()?;
+    let partitions = contents.moves_of(proposal)?.into_iter().map(|it| &it.partition);
+    let topics = BTreeSet::from_iter(partitions.filter(|it| !is_own_topic(it)).map(|it| &it.topic));
+    let topic = topics.into_iter().find(|it| excluded.is_match(it))?;
+    Some(format!(
+        "The plan changes topic {topic}, which the balancer's topics.excluded.from.partition.movement names. Nothing has moved. \
+         Let the balancer make the plan with --url, or name the topics that stay with --exclude."
+    ))
 }
 
 /// A broker that the plan would fill above its limit, with the present sizes.

@@ -286,3 +286,19 @@ fn other_excluded_topics_need_a_new_plan() {
     exclude(&mut driver);
     assert_eq!(notes_after(driver, Request::Rebalance, exclude), "");
 }
+
+#[test]
+fn owner_protects_its_excluded_topics_from_the_plan_of_a_command() {
+    for (excluded, moves) in [("ord.*", false), ("ord", true)] {
+        let mut driver = cluster_to_drain();
+        let task = driver.task(ClientRequest::Run(call(Request::Rebalance))).id;
+        driver.restart(Settings {
+            excluded_topics: Some(excluded.to_owned()),
+            ..Settings::default()
+        });
+        driver.pass(MINUTE);
+        let status = driver.status(task).status;
+        assert_eq!(format!("{status:?}").contains("changes topic orders"), !moves, "{status:?}");
+        assert_eq!(driver.sent.is_empty(), !moves);
+    }
+}
