@@ -37,6 +37,8 @@ pub enum Incident {
     StoreIgnored,
     /// The last snapshot could not be written, so the log grows.
     SnapshotFails,
+    /// This controller should run the balancer, but that does not start, or ends at once.
+    BalancerFails,
     /// A certificate, a token or the Kerberos principal of this controller expires soon.
     CertificateExpires,
     /// This machine's clock differs from the leader's.
@@ -47,7 +49,7 @@ pub enum Incident {
 
 impl Incident {
     /// All kinds, the most urgent first.
-    pub const ALL: [Incident; 12] = [
+    pub const ALL: [Incident; 13] = [
         Incident::SecondQuorum,
         Incident::NoLeader,
         Incident::DuplicateNode,
@@ -57,6 +59,7 @@ impl Incident {
         Incident::BrokerRejected,
         Incident::StoreIgnored,
         Incident::SnapshotFails,
+        Incident::BalancerFails,
         Incident::CertificateExpires,
         Incident::ClocksDiffer,
         Incident::Election,
@@ -87,6 +90,7 @@ impl Incident {
                 ("certificate_expires", "A certificate or credential expires")
             }
             Incident::SnapshotFails => ("snapshot_fails", "A snapshot cannot be written"),
+            Incident::BalancerFails => ("balancer_fails", "The balancer does not run"),
             Incident::StoreIgnored => ("store_ignored", "A key or trust store is not used"),
             Incident::ClocksDiffer => ("clocks_differ", "Clocks differ"),
             Incident::Election => ("election", "Election"),

@@ -277,3 +277,16 @@ fn status_asks_each_given_controller() {
         || quorate(&["status", "-b", &both]).out.contains("has not caught up with a leader");
     crate::support::wait_for("status names it too", || is_named().then_some(()));
 }
+
+#[test]
+fn balancer_that_cannot_start_needs_attention() {
+    let settings = [
+        "quorate.balancer.enable=true",
+        "capacity.config.file=/missing",
+        "broker.session.timeout.ms=600000",
+    ];
+    let running = alone(&settings);
+    let _broker = running.broker(11, 1);
+    assert!(running.incident("balancer_fails").contains("the balancer ended"));
+    running.status_with("The balancer does not run");
+}

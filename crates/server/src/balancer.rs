@@ -8,7 +8,10 @@
 use crate::child;
 use crate::driver::core::PublishedImage;
 use crate::driver::meter::CoreView;
+use crate::telemetry::Telemetry;
+use crate::telemetry::incidents::REPORT_AGAIN;
 use nix::sys::signal::kill;
+use quorate_base::Incident;
 use quorate_config::BalancerConfig;
 use quorate_config::connection::Protocol;
 use quorate_metadata::{Image, Listener};
@@ -33,6 +36,8 @@ const LAST_RESPONSES: Duration = Duration::from_secs(10);
 const SERVERS_MAX: usize = 20;
 /// A message shows at most this many names of listeners.
 const NAMES_SHOWN: usize = 10;
+/// That is no fault of the balancer.
+const NO_BROKER: &str = "no broker runs";
 
 /// How the balancer reaches the brokers.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -49,7 +54,7 @@ pub struct BrokerAccess {
 pub fn broker_access(image: &Image, listener: Option<&str>) -> Result<BrokerAccess, String> {
     let running: Vec<_> = image.cluster.brokers().filter(|it| !it.fenced).collect();
     if running.is_empty() {
-        return Err("no broker runs".to_owned());
+        return Err(NO_BROKER.to_owned());
     }
     // The name decides the protocol and the login, so no single broker may choose it.
     let names = image.cluster.brokers().flat_map(|it| &it.listeners).map(|it| it.name.as_str());
@@ -123,6 +128,7 @@ pub struct BalancerLauncher {
     pub config: BalancerConfig,
     pub views: watch::Receiver<Option<Arc<CoreView>>>,
     pub published: watch::Receiver<PublishedImage>,
+    pub telemetry: Arc<Telemetry>,
 }
 
 impl BalancerLauncher {
@@ -138,6 +144,7 @@ impl BalancerLauncher {
         let mut kafka_leads_since = None;
         let mut may_start_at = Instant::now();
         let mut problem = None;
+        let mut failures = Failures::default();
         while self.views.has_changed().is_ok() {
             std::thread::sleep(CHECK);
             let now = Instant::now();
@@ -156,8 +163,12 @@ impl BalancerLauncher {
                 }
                 Some(running) => {
                     if let Ok(Some(status)) = running.try_wait() {
-                        tracing::warn!(
-                            "the balancer ended ({status}) and is started again. Operations continue"
+                        let why = format!("the balancer ended ({status}) and is started again");
+                        tracing::warn!("{why}");
+                        failures.note(
+                            now,
+                            &format!("{why}. This controller's log says why"),
+                            &self.telemetry,
                         );
                         child = None;
                         may_start_at = now + START_INTERVAL;
@@ -169,6 +180,9 @@ impl BalancerLauncher {
                     let why = started.as_ref().err().cloned();
                     if let Some(why) = why.as_ref().filter(|why| problem.as_ref() != Some(*why)) {
                         tracing::warn!("the balancer does not run yet: {why}");
+                    }
+                    if let Some(why) = why.as_ref().filter(|it| *it != NO_BROKER) {
+                        failures.note(now, why, &self.telemetry);
                     }
                     problem = why;
                     child = started.ok();
@@ -209,6 +223,25 @@ impl BalancerLauncher {
         }
         command.stdin(Stdio::null());
         Ok(command)
+    }
+}
+
+/// When the balancer last ended or could not start, and when that was last reported.
+#[derive(Default)]
+struct Failures {
+    last: Option<Instant>,
+    reported: Option<Instant>,
+}
+
+impl Failures {
+    /// A single failure needs no attention: the next balancer continues all operations.
+    fn note(&mut self, now: Instant, why: &str, telemetry: &Telemetry) {
+        let is_recent = |at: Option<Instant>| at.is_some_and(|it| now < it + REPORT_AGAIN);
+        if is_recent(self.last.replace(now)) && !is_recent(self.reported) {
+            self.reported = Some(now);
+            let message = format!("operations and self-healing wait: {why}");
+            telemetry.incidents.report(Incident::BalancerFails, &message);
+        }
     }
 }
 

@@ -166,8 +166,9 @@ fn start_and_wait(
             if let Some(balancer) = config.balancer.clone() {
                 let (views, published) = (server.views.clone(), server.published.clone());
                 let (file, overrides) = (file.to_owned(), overrides.to_vec());
-                let config = balancer;
-                BalancerLauncher { file, overrides, config, views, published }.start()?;
+                let (config, telemetry) = (balancer, server.context.telemetry.clone());
+                BalancerLauncher { file, overrides, config, views, published, telemetry }
+                    .start()?;
             }
             let (views, published) = (server.views.clone(), server.published.clone());
             let telemetry = server.context.telemetry.clone();
