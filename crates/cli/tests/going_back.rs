@@ -84,12 +84,21 @@ fn restore_does_not_lock_the_controllers_out() {
 /// Broker 11 leads at the end of the log, and falls behind after it. It returns first, then the other one.
 #[test]
 fn stale_broker_does_not_lead_after_restore_or_recovery() {
-    for is_restore in [true, false] {
-        let old = running::alone(&["broker.session.timeout.ms=600000"]);
+    for (is_restore, level) in [(true, "3.9"), (false, "3.9"), (false, "4.3")] {
+        let (format, settings) =
+            (["--standalone", "--release-version", level], ["broker.session.timeout.ms=600000"]);
+        let old = running::start(
+            crate::support::Node::dynamic(1),
+            &format,
+            quorate_testkit::free_port(),
+            &settings,
+        );
+        old.await_ready();
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
         let _brokers = [old.broker(11, port), old.broker(12, port)];
         old.create("t", &[11, 12]);
+        old.create("alone", &[11]);
         let (from, address) = (backup(&old), old.address.clone());
         let (node, _) = old.stop();
         let (file, dir) = (node.file(), node.dir().display().to_string());
@@ -118,13 +127,14 @@ fn stale_broker_does_not_lead_after_restore_or_recovery() {
         });
         let mut live =
             LiveImage::new(LiveOptions::anonymous(vec![new.address.clone()], Options::default()));
-        let leader = wait_for("the partition has a leader", || {
+        let leaders = wait_for("the partitions have leaders", || {
             brokers.iter_mut().for_each(|it| drop(it.heartbeat()));
             live.catch_up(DEADLINE).ok()?;
             let topics = &live.image().topics;
-            topics.partition(topics.by_name("t")?.id, 0)?.leader()
+            let leader = |name| topics.partition(topics.by_name(name)?.id, 0)?.leader();
+            leader("t").zip(leader("alone"))
         });
-        assert_eq!(leader, NodeId(12));
+        assert_eq!(leaders, (NodeId(12), NodeId(11)));
     }
 }
 

@@ -22,6 +22,27 @@ impl PartitionState {
         }
         true
     }
+
+    /// Changes a partition as if all brokers were fenced, the leader last. `min_isr` is `None` without eligible leader
+    /// replicas.
+    ///
+    /// An ISR of several fenced brokers is not a state that fencing produces. A broker that starts leaves all ISRs that
+    /// have another member, so only the last one to return would remain.
+    pub fn fence_all(&mut self, min_isr: Option<usize>) {
+        let mut complete: Vec<NodeId> = self.isr.iter().chain(&self.elr).copied().collect();
+        let last_leader = self.leader.take().or(self.last_known_elr.first().copied());
+        let best = last_leader.filter(|it| complete.contains(it)).or(complete.first().copied());
+        let Some(best) = best else { return };
+        let Some(min_isr) = min_isr else {
+            (self.isr, self.elr, self.last_known_elr) = (vec![best], Vec::new(), Vec::new());
+            return;
+        };
+        // With a minimum of one, the first leader accepts records alone, and the others would stay eligible without them.
+        if min_isr < 2 {
+            complete = vec![best];
+        }
+        (self.isr, self.elr, self.last_known_elr) = (Vec::new(), complete, vec![best]);
+    }
 }
 
 impl Image {

@@ -70,8 +70,8 @@ pub(super) fn raise(
             let mut state = partition.to_state();
             state.remove_stale(stale_brokers);
             // It has no good copy, so it waits for its last leader.
-            if let Some(last) = state.leader.take_if(|it| stale_brokers.contains(it)) {
-                state.isr = vec![last];
+            if state.leader.is_some_and(|it| stale_brokers.contains(&it)) {
+                state.fence_all(image.features.elr_enabled().then_some(1));
             }
             let raised = Partition::new(raised(state, bumps.attempt));
             let raised = raised.expect("replicas and directories are as they were");

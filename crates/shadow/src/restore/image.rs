@@ -119,7 +119,7 @@ fn stop_partitions(
                 without_copy.push(format!("{}-{index}", topic.name));
             }
             let min_isr = min_isr.min(state.replicas.len().saturating_sub(state.adding.len()));
-            fence_all(&mut state, before.features.elr_enabled().then_some(min_isr));
+            state.fence_all(before.features.elr_enabled().then_some(min_isr));
             let raised = |one: i32, other: i32| {
                 margins.attempt.raise_leader_epoch(one.max(other), margins.leader_epochs)
             };
@@ -149,25 +149,4 @@ fn emptied(old: &Partition, now: &Image, stale: &[NodeId]) -> PartitionState {
         (state.leader, state.elr, state.last_known_elr) = (None, Vec::new(), Vec::new());
     }
     state
-}
-
-/// Changes a partition as if all brokers were fenced, the leader last. `min_isr` is `None` without eligible leader
-/// replicas.
-///
-/// An ISR of several fenced brokers is not a state that fencing produces. A broker that starts leaves all ISRs that
-/// have another member, so only the last one to return would remain.
-fn fence_all(state: &mut PartitionState, min_isr: Option<usize>) {
-    let mut complete: Vec<NodeId> = state.isr.iter().chain(&state.elr).copied().collect();
-    let last_leader = state.leader.take().or(state.last_known_elr.first().copied());
-    let best = last_leader.filter(|it| complete.contains(it)).or(complete.first().copied());
-    let Some(best) = best else { return };
-    let Some(min_isr) = min_isr else {
-        (state.isr, state.elr, state.last_known_elr) = (vec![best], Vec::new(), Vec::new());
-        return;
-    };
-    // With a minimum of one, the first leader accepts records alone, and the others would stay eligible without them.
-    if min_isr < 2 {
-        complete = vec![best];
-    }
-    (state.isr, state.elr, state.last_known_elr) = (Vec::new(), complete, vec![best]);
 }
