@@ -475,14 +475,17 @@ fn backup_continues_after_an_election_before_the_first_snapshot() {
         "metadata.log.max.record.bytes.between.snapshots=20000",
         "metadata.max.idle.interval.ms=5",
     ];
-    for (node, is_own) in [(other_node, false), (node, true)] {
+    let mut servers = Vec::new();
+    for (node, is_own) in [(&other_node, false), (&node, true)] {
         let server = node.start_with(&settings.map(str::to_owned));
         let snapshots = Snapshots::new(Arc::new(FileDisk), &node.dir().join(METADATA_DIR));
         wait_for("the leader offers a snapshot", || {
             let ids = snapshots.list().ok()?;
             (ids.iter().filter(|it| it.offset > end).count() > 1).then_some(())
         });
-        let answer = backup(&server.await_active(), &to);
+        servers.push(server);
+        let answer =
+            backup(&Vec::from_iter(servers.iter().map(Server::await_active)).join(","), &to);
         assert_eq!((answer.exit_code == 0, size(&to) > before), (is_own, is_own), "{answer:?}");
     }
 }

@@ -270,11 +270,15 @@ impl Mirror {
     /// Whether the log of this quorum contains the last batch of this copy. Also false if no leader responds.
     pub fn continues_in(&self, quorum: LiveOptions) -> Result<bool, ShadowError> {
         let mut source = self.follow(quorum)?;
-        if !matches!(source.poll(), Ok(Fetched::Records(_) | Fetched::Idle)) {
-            return Ok(false);
-        }
-        let compared = source.compare(self.last_batch()?.as_ref());
-        Ok(matches!(compared, Ok(Comparison::Same | Comparison::Deleted)))
+        Ok(match (source.poll(), self.last_batch()?) {
+            (Ok(Fetched::Records(_) | Fetched::Idle), last) => {
+                matches!(source.compare(last.as_ref()), Ok(Comparison::Same | Comparison::Deleted))
+            }
+            (Ok(Fetched::Snapshot(id)), Some(last)) => {
+                matches!(source.decline_snapshot(id, &last), Ok(Comparison::Same))
+            }
+            _ => false,
+        })
     }
 
     fn last_batch(&self) -> Result<Option<BatchHeader>, ShadowError> {
