@@ -8,8 +8,7 @@
 use crate::child;
 use crate::driver::core::PublishedImage;
 use crate::driver::meter::CoreView;
-use crate::telemetry::Telemetry;
-use crate::telemetry::incidents::REPORT_AGAIN;
+use crate::telemetry::{REPORT_AGAIN, Telemetry};
 use nix::sys::signal::kill;
 use quorate_base::Incident;
 use quorate_config::BalancerConfig;
