@@ -48,7 +48,9 @@ impl fmt::Display for Reason {
             Reason::NotAsked => "the request does not allow to move it",
             Reason::Cordoned => "Kafka refuses moves that keep a replica on a cordoned broker",
             Reason::NoLeader => "no broker leads it, so it cannot be copied",
-            Reason::NoPlace => "it has an offline replica, and no other broker can take it",
+            Reason::NoPlace => {
+                "it has an offline replica, and no broker that may get replicas can take it"
+            }
         })
     }
 }

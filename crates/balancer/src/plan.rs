@@ -153,9 +153,22 @@ fn between_brokers(
         _ => problem.homeless_mb(),
     };
     let mut placement = wanted.placement.clone();
-    let (homeless, stay): (Vec<u32>, Vec<u32>) = balance(&problem, &usage, &mut placement)
-        .into_iter()
-        .partition(|slot| is_asked(wanted.placement.partition_of(*slot)));
+    // These requests also move replicas off failed disks, but do not depend on that.
+    let spares_failed_disks = matches!(
+        request,
+        Request::Rebalance
+            | Request::AddBrokers(_)
+            | Request::RemoveBrokers(_)
+            | Request::RelieveBroker(_)
+    );
+    let must_move = |slot: &u32| {
+        let may_stay = spares_failed_disks
+            && holds[usize::from(wanted.placement.brokers[*slot as usize])]
+            && wanted.is_on_failed_disk(*slot);
+        is_asked(wanted.placement.partition_of(*slot)) && !may_stay
+    };
+    let (homeless, stay): (Vec<u32>, Vec<u32>) =
+        balance(&problem, &usage, &mut placement, must_move).into_iter().partition(must_move);
     drop(problem);
     if !homeless.is_empty() {
         return Err(no_place(cluster, wanted, settings, exclusions, &leaving, &homeless));
@@ -163,7 +176,11 @@ fn between_brokers(
     disks::choose_for_arrivals(wanted, &mut placement);
     let refused = keep_cordoned(cluster, &placement, &cordoned).into_iter();
     let mut left: BTreeMap<u32, Reason> = refused.map(|it| (it, Reason::Cordoned)).collect();
-    left.extend(stay.iter().map(|it| (wanted.placement.partition_of(*it), Reason::NoPlace)));
+    // The other replicas of such a partition still move.
+    let is_unchanged =
+        |it: &u32| placement.partition(*it).replicas == wanted.placement.partition(*it).replicas;
+    let stay = stay.iter().map(|it| wanted.placement.partition_of(*it)).filter(is_unchanged);
+    left.extend(stay.map(|it| (it, Reason::NoPlace)));
     if asked.is_some() {
         let leaderless = scope.without_leader(cluster).filter(|it| !is_asked(*it));
         left.extend(leaderless.map(|it| (it, Reason::NoLeader)));

@@ -171,3 +171,25 @@ fn broker_with_a_failed_disk_gets_only_what_has_no_other_place() {
         assert_eq!(Vec::from_iter(there), expected, "{request:?}");
     }
 }
+
+#[test]
+fn one_of_two_offline_replicas_gets_the_only_place() {
+    let mut small = Small::equal(4, 1000.0);
+    small.dead = vec![1, 2];
+    small.add("a", load(10.0), &[0, 1, 2]);
+    let plan = try_plan(&small.build(), &Request::FixOffline).unwrap();
+    assert!(plan.placement.partition(0).replicas.contains(&3));
+}
+
+#[test]
+fn other_requests_do_not_depend_on_a_replica_of_a_failed_disk() {
+    let mut small = Small::equal(4, 1000.0);
+    small.failed_disk = Some((2, "a"));
+    small.add("a", load(10.0), &[0, 1, 2]);
+    (0..8).for_each(|_| small.add("b", load(10.0), &[3]));
+    for request in [Request::RemoveBrokers(vec![NodeId(3)]), Request::AddBrokers(vec![NodeId(1)])] {
+        let plan = try_plan(&small.build(), &request).unwrap();
+        let left: Vec<_> = plan.left.iter().map(|it| (it.partition, &it.reason)).collect();
+        assert_eq!((left, plan.steps.is_empty()), (vec![(0, &Reason::NoPlace)], false));
+    }
+}

@@ -182,7 +182,6 @@ pub(crate) fn is_reached(
     it: &ObservedPartition,
     cluster: &ObservedCluster,
 ) -> bool {
-    let is_alive = |id: &NodeId| cluster.brokers.get(id).is_some_and(|it| it.is_alive);
     match request {
         Request::RemoveBrokers(ids) => {
             !it.replicas.iter().chain(it.target.iter().flatten()).any(|id| ids.contains(id))
@@ -190,9 +189,7 @@ pub(crate) fn is_reached(
         Request::DemoteBrokers(ids) => {
             it.leader.is_none_or(|id| !ids.contains(&id)) || it.in_sync.len() < 2
         }
-        Request::FixOffline => {
-            it.replicas.iter().all(|id| is_alive(id) && !cluster.is_on_failed_disk(it, *id))
-        }
+        Request::FixOffline => it.replicas.iter().all(|id| is_online(cluster, it, *id)),
         Request::PreferredLeaders => {
             it.replicas.first().is_none_or(|id| it.leader == Some(*id) || !it.in_sync.contains(id))
         }
@@ -206,6 +203,11 @@ pub(crate) fn is_reached(
     }
 }
 
+fn is_online(cluster: &ObservedCluster, partition: &ObservedPartition, broker: NodeId) -> bool {
+    cluster.brokers.get(&broker).is_some_and(|it| it.is_alive)
+        && !cluster.is_on_failed_disk(partition, broker)
+}
+
 /// Counts the partitions that are not as a request wants them, and that these moves leave out.
 pub(crate) fn count_left_out<'a>(
     request: &Request,
@@ -216,7 +218,15 @@ pub(crate) fn count_left_out<'a>(
     if matches!(request, Request::RemoveBrokers(_) | Request::RemoveDisks(_)) {
         return 0;
     }
-    let moved: BTreeSet<_> = moves.into_iter().map(|it| &it.partition).collect();
+    let keeps_offline = |it: &PartitionMove| {
+        let state =
+            cluster.partitions.get(&it.partition).filter(|_| *request == Request::FixOffline);
+        state.is_some_and(|state| {
+            it.to.iter().any(|id| it.from.contains(id) && !is_online(cluster, state, *id))
+        })
+    };
+    let moved: BTreeSet<_> =
+        moves.into_iter().filter(|it| !keeps_offline(it)).map(|it| &it.partition).collect();
     let left = cluster.partitions.iter().filter(|(name, it)| {
         it.target.is_none()
             && !is_reached(request, &name.topic, it, cluster)

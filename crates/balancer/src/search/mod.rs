@@ -26,8 +26,13 @@ const SEARCHES_MAX: usize = 8;
 
 /// Moves all replicas that cannot stay where they are. Then improves `placement` until every broker is inside its
 /// limits, or no change helps. `usage` has the current figures of the cluster. Returns the slots that do not fit on
-/// any broker; if there are any, they stay where they are, and nothing is improved.
-pub(crate) fn balance(problem: &Problem<'_>, usage: &Usage, placement: &mut Placement) -> Vec<u32> {
+/// any broker; they stay where they are. If one of them `must_move`, nothing is improved.
+pub(crate) fn balance(
+    problem: &Problem<'_>,
+    usage: &Usage,
+    placement: &mut Placement,
+    must_move: impl Fn(&u32) -> bool,
+) -> Vec<u32> {
     let mut homeless = problem.homeless();
     let needs_leaders = !homeless.is_empty();
     if problem.is_free() && problem.settings.aims_at(Goal::RackAware) {
@@ -36,23 +41,33 @@ pub(crate) fn balance(problem: &Problem<'_>, usage: &Usage, placement: &mut Plac
         homeless.dedup();
     }
     let mut figures = in_units(problem, usage);
+    let mut unplaced = Vec::new();
     if !homeless.is_empty() {
         let mut board = whole(problem, figures, placement, 0);
         if needs_leaders {
             board.replace_leaders();
         }
-        let mut unplaced = board.place(homeless);
+        unplaced = board.place(homeless);
         // A replica that shares a rack with another one can stay if there is no better broker.
         unplaced.retain(|slot| problem.is_homeless(*slot));
-        if !unplaced.is_empty() {
+        if unplaced.iter().any(must_move) {
             return unplaced;
         }
         figures = in_units(problem, &Usage::of(problem.cluster, placement));
     }
+    search_best(problem, figures, placement);
+    unplaced.retain(|it| {
+        placement.brokers[*it as usize] == problem.cluster.placement.brokers[*it as usize]
+    });
+    unplaced
+}
+
+/// Keeps the best of several searches.
+fn search_best(problem: &Problem<'_>, figures: Vec<Units>, placement: &mut Placement) {
     let searches = REPLICAS_FOR_ONE_SEARCH / placement.replicas().max(1);
     if searches < 2 {
         search(problem, figures, placement, 0);
-        return Vec::new();
+        return;
     }
     let mut best: Option<(f32, f64, Placement)> = None;
     for attempt in 0..searches.min(SEARCHES_MAX) as u64 {
@@ -66,7 +81,6 @@ pub(crate) fn balance(problem: &Problem<'_>, usage: &Usage, placement: &mut Plac
     if let Some((_, _, found)) = best {
         *placement = found;
     }
-    Vec::new()
 }
 
 /// Runs one search. Returns the distance of all brokers from their limits at the end.

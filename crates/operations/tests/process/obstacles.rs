@@ -449,3 +449,13 @@ fn repair_of_only_some_offline_replicas_is_no_success() {
         assert!(why.contains("orders-1 are still offline") && why.contains(advice), "{why}");
     }
 }
+
+#[test]
+fn repair_of_half_a_partition_is_no_success() {
+    let mut driver = Driver::new(&[&NodeId::list(&[0, 1, 2])]);
+    driver.cluster.with_failed_disk.extend([NodeId(1), NodeId(2)]);
+    driver.plan = vec![(partition(0), NodeId::list(&[0, 3, 2]))];
+    let task = driver.task(ClientRequest::Run(call(Request::FixOffline))).id;
+    driver.pass(MINUTE);
+    assert!(reason(&mut driver, task).contains("orders-0 are still offline"));
+}
