@@ -4,6 +4,7 @@ use crate::cluster::TopicPartition;
 use crate::record::{KafkaRequest, RequestedMove};
 use crate::view::View;
 use quorate_base::NodeId;
+use std::collections::BTreeSet;
 
 /// The topic with the records of this crate.
 pub const OPERATIONS_TOPIC: &str = "__quorate_operations";
@@ -32,10 +33,27 @@ pub(crate) fn repair_own_topics(view: &View<'_>) -> Vec<KafkaRequest> {
         // Kafka may refuse a list with a cordoned broker.
         let closed = &banned | &view.cluster.cordoned;
         let to = [&closed, &banned].into_iter().find_map(|it| view.replace(partition, target, it));
+        let to = to.or_else(|| replace_one(view, partition, target, &closed));
         if let Some(to) = to.filter(|to| to != target) {
             let requested = RequestedMove { partition: partition.clone(), to };
             requests.push(KafkaRequest::Move(requested));
         }
     }
     requests
+}
+
+/// Replaces only one of the lost replicas. Two that work are enough to write.
+fn replace_one(
+    view: &View<'_>,
+    partition: &TopicPartition,
+    replicas: &[NodeId],
+    closed: &BTreeSet<NodeId>,
+) -> Option<Vec<NodeId>> {
+    let is_lost = |id: &NodeId| view.is_lost(*id) || view.has_lost_replica(partition, *id);
+    let (mut lost, mut others): (Vec<NodeId>, Vec<NodeId>) =
+        replicas.iter().copied().partition(is_lost);
+    // Kafka refuses a list with a broker that is not registered.
+    lost.sort_by_key(|id| !view.cluster.brokers.contains_key(id));
+    others.push(lost.pop()?);
+    Some([view.replace(partition, &others, closed)?, lost].concat())
 }

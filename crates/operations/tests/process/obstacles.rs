@@ -459,3 +459,16 @@ fn repair_of_half_a_partition_is_no_success() {
     driver.pass(MINUTE);
     assert!(reason(&mut driver, task).contains("orders-0 are still offline"));
 }
+
+#[test]
+fn own_topic_is_repaired_with_one_spare_broker() {
+    let mut driver = Driver::new(&[&NodeId::list(&[0, 1, 2])]);
+    let own = TopicPartition { topic: OPERATIONS_TOPIC.to_owned(), partition: 0 };
+    let state = driver.cluster.partitions[&partition(0)].clone();
+    driver.cluster.partitions.insert(own.clone(), state);
+    driver.task(ClientRequest::Run(call(Request::Rebalance)));
+    driver.cluster.with_failed_disk.extend([NodeId(1), NodeId(2)]);
+    driver.is_unwritable = true;
+    driver.pass(MINUTE);
+    assert_eq!(driver.cluster.partitions[&own].replicas, NodeId::list(&[0, 3, 1]));
+}
