@@ -290,3 +290,17 @@ fn balancer_that_cannot_start_needs_attention() {
     assert!(running.incident("balancer_fails").contains("the balancer ended"));
     running.status_with("The balancer does not run");
 }
+
+#[test]
+fn balancer_follows_the_brokers_to_new_addresses() {
+    let port = format!("webserver.http.port={}", free_port());
+    let running =
+        alone(&["quorate.balancer.enable=true", "broker.session.timeout.ms=600000", &port]);
+    for id in [11, 12] {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        listener.set_nonblocking(true).unwrap();
+        let mut broker = running.broker(id, listener.local_addr().unwrap().port());
+        wait_for("the balancer calls", || listener.accept().ok());
+        assert!(broker.want_fence().unwrap().is_fenced);
+    }
+}

@@ -49,6 +49,21 @@ pub struct BrokerAccess {
     pub protocol: Protocol,
 }
 
+impl BrokerAccess {
+    /// Whether a running broker still has one of these addresses, with this protocol.
+    fn reaches_a_broker(&self, image: &Image) -> bool {
+        let mut listeners =
+            image.cluster.brokers().filter(|it| !it.fenced).flat_map(|it| &it.listeners);
+        listeners.any(|it| {
+            it.security_protocol == self.protocol.number() && self.servers.contains(&address(it))
+        })
+    }
+}
+
+fn address(listener: &Listener) -> String {
+    format!("{}:{}", listener.host, listener.port)
+}
+
 /// Chooses the brokers' listener for the balancer: the one with this name, or the only one. The error says what is missing.
 pub fn broker_access(image: &Image, listener: Option<&str>) -> Result<BrokerAccess, String> {
     let running: Vec<_> = image.cluster.brokers().filter(|it| !it.fenced).collect();
@@ -79,8 +94,7 @@ pub fn broker_access(image: &Image, listener: Option<&str>) -> Result<BrokerAcce
     };
     let listeners = running.iter().flat_map(|it| &it.listeners).filter(is_meant);
     let usable = listeners.filter(|it| it.security_protocol == protocol.number());
-    let servers: Vec<_> =
-        usable.take(SERVERS_MAX).map(|it| format!("{}:{}", it.host, it.port)).collect();
+    let servers: Vec<_> = usable.take(SERVERS_MAX).map(address).collect();
     if servers.is_empty() {
         return Err(format!(
             "no running broker has a listener {name} with {}, as other brokers have. If they are permanently gone, remove them: \
@@ -139,7 +153,7 @@ impl BalancerLauncher {
     }
 
     fn run(self) {
-        let mut child: Option<Child> = None;
+        let mut child: Option<(Child, BrokerAccess)> = None;
         let mut kafka_leads_since = None;
         let mut may_start_at = Instant::now();
         let mut problem = None;
@@ -155,12 +169,17 @@ impl BalancerLauncher {
             let belongs_here = leading == Leading::Here
                 || kafka_leads_since.is_some_and(|since| now >= since + KAFKA_LEADS_FOR);
             match &mut child {
-                Some(running) if !belongs_here => {
+                Some((running, _)) if !belongs_here => {
                     tracing::info!("stopping the balancer: another controller runs it");
                     stop(running);
                     child = None;
                 }
-                Some(running) => {
+                Some((running, given)) if now >= may_start_at && self.have_brokers_moved(given) => {
+                    tracing::info!("restarting the balancer: the brokers have other addresses now");
+                    stop(running);
+                    child = None;
+                }
+                Some((running, _)) => {
                     if let Ok(Some(status)) = running.try_wait() {
                         let why = format!("the balancer ended ({status}) and is started again");
                         tracing::warn!("{why}");
@@ -189,12 +208,18 @@ impl BalancerLauncher {
                 None => {}
             }
         }
-        if let Some(mut running) = child {
+        if let Some((mut running, _)) = child {
             stop(&mut running);
         }
     }
 
-    fn launch(&self) -> Result<Child, String> {
+    fn have_brokers_moved(&self, given: &BrokerAccess) -> bool {
+        let image = self.published.borrow().image.clone();
+        !given.reaches_a_broker(&image)
+            && broker_access(&image, self.config.listener.as_deref()).is_ok()
+    }
+
+    fn launch(&self) -> Result<(Child, BrokerAccess), String> {
         let image = self.published.borrow().image.clone();
         let access = broker_access(&image, self.config.listener.as_deref())?;
         let child = child::spawn(&mut self.command(&access)?)?;
@@ -203,7 +228,7 @@ impl BalancerLauncher {
             child.id(),
             access.listener
         );
-        Ok(child)
+        Ok((child, access))
     }
 
     fn command(&self, access: &BrokerAccess) -> Result<Command, String> {
