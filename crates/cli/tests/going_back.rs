@@ -4,7 +4,7 @@ use crate::support::running::{self, AUTHORIZER, Running};
 use crate::support::three::three;
 use crate::support::{Answer, DEADLINE, Node, free_ports, http_get, quorate, wait_for};
 use quorate_base::{NodeId, Uuid};
-use quorate_client::{LiveImage, LiveOptions, Options};
+use quorate_client::{Connection, LiveImage, LiveOptions, Options};
 use quorate_testkit::{SimulatedBroker, free_port};
 use std::fs;
 use std::net::TcpListener;
@@ -87,13 +87,17 @@ fn stale_broker_does_not_lead_after_restore_or_recovery() {
     for (is_restore, level) in [(true, "3.9"), (false, "3.9"), (false, "4.3")] {
         let (format, settings) =
             (["--standalone", "--release-version", level], ["broker.session.timeout.ms=600000"]);
-        let old = running::start(
-            crate::support::Node::dynamic(1),
-            &format,
-            quorate_testkit::free_port(),
-            &settings,
-        );
-        old.await_ready();
+        let old = running::start(Node::dynamic(1), &format, free_port(), &settings);
+        // A simulated broker supports the features that it finds.
+        wait_for("the features are set", || {
+            let connection = Connection::connect(&old.address, Options::default()).ok()?;
+            connection
+                .api_versions()
+                .finalized_features
+                .iter()
+                .any(|it| it.name.as_str() == "metadata.version")
+                .then_some(())
+        });
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
         let _brokers = [old.broker(11, port), old.broker(12, port)];
@@ -125,6 +129,8 @@ fn stale_broker_does_not_lead_after_restore_or_recovery() {
                 SimulatedBroker::register(&new.address, "cluster-A", id, start, disk).ok()
             })
         });
+        // Changes of partitions come before the registration, so its offset is above the broker's epoch.
+        brokers.iter_mut().for_each(|it| it.metadata_offset = i64::MAX);
         let mut live =
             LiveImage::new(LiveOptions::anonymous(vec![new.address.clone()], Options::default()));
         let leaders = wait_for("the partitions have leaders", || {
