@@ -82,7 +82,8 @@ pub(crate) fn lost_copy(view: &View<'_>, goals: &Goals<'_>) -> Option<String> {
         let to = &goals.get(partition)?.to;
         view.partition(partition).filter(|it| it.target.as_deref() == Some(to))?;
         let broker = to.iter().find(|id| view.has_lost_replica(partition, **id))?;
-        Some(format!("The move of {partition} needs a disk of broker {broker} that has failed. Request a new plan."))
+        Some(format!("The move of {partition} needs a disk of broker {broker} that has failed. Request a new plan. If the replica has no other \
+             place, first repair that disk, or add a broker."))
     })
 }
 

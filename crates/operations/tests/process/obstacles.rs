@@ -472,3 +472,15 @@ fn own_topic_is_repaired_with_one_spare_broker() {
     driver.pass(MINUTE);
     assert_eq!(driver.cluster.partitions[&own].replicas, NodeId::list(&[0, 3, 1]));
 }
+
+#[test]
+fn broker_with_a_failed_disk_is_the_last_replacement() {
+    for (failed, healthy) in [(0, 1), (1, 0)] {
+        let mut driver = Driver::new(&[&[NodeId(3)]]);
+        driver.cluster.with_failed_disk.insert(NodeId(failed));
+        driver.task(ClientRequest::Run(removal()));
+        driver.cluster.brokers.remove(&NodeId(2));
+        driver.pass(MINUTE);
+        assert_eq!(driver.cluster.partitions[&partition(0)].replicas, [NodeId(healthy)]);
+    }
+}
