@@ -8,7 +8,7 @@ use crate::{Action, LogLevel};
 use quorate_base::{CommittedMark, NodeId, Offset, OffsetAndEpoch};
 use std::time::Duration;
 
-/// The committed offset is saved at most this often.
+/// The committed offset is saved at most this often, and after each change of the voters.
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Raft {
@@ -62,7 +62,9 @@ impl Raft {
         };
         let known = self.mark.held();
         let due = at_once || known == 0 || cx.now.time >= self.save_committed_at;
-        if offset <= known || !due {
+        // A leader on an old disk needs only the votes of the old voters, perhaps only its own. Only the mark stops it.
+        let has_other_voters = || self.history.at(known) != self.history.at(offset);
+        if offset <= known || !(due || has_other_voters()) {
             return;
         }
         let Some(epoch) = self.log.epoch_before(offset) else { return };

@@ -78,3 +78,11 @@ fn frozen_follower_compares_logs_again() {
 fn repeated_vote_needs_a_complete_log() {
     assert_passes_with_mistakes(175_437);
 }
+
+/// A new voter is killed right after it was added. Then the first voter leads alone from an old disk.
+#[test]
+fn new_voter_does_not_take_an_old_copy_for_its_quorum() {
+    assert_passes_with_mistakes(296_342);
+    let outcome = run(&Options::draw(644).mistaken(Some(Mistake::PutsFirstDiskBack)), false);
+    assert_eq!(outcome.failure.map(|it| it.report), None);
+}
