@@ -195,7 +195,9 @@ fn problems(state: &Value) -> Vec<String> {
     let line = |it: &Value| {
         // Cruise Control describes problems in other fields.
         let (text, since) = (it["description"].as_str()?, it["detectionDate"].as_str()?);
-        let repair = it["userTaskId"].as_str().map(|task| format!(", repaired by task {task}"));
+        let repair = it["userTaskId"]
+            .as_str()
+            .map(|task| format!(". The last attempt to repair it is task {task}"));
         Some(format!("problem since {since}: {text}{}", repair.unwrap_or_default()))
     };
     problems.filter_map(line).collect()
