@@ -50,13 +50,25 @@ pub struct BrokerAccess {
 }
 
 impl BrokerAccess {
-    /// Whether a running broker still has one of these addresses, with this protocol.
-    fn reaches_a_broker(&self, image: &Image) -> bool {
-        let mut listeners =
-            image.cluster.brokers().filter(|it| !it.fenced).flat_map(|it| &it.listeners);
-        listeners.any(|it| {
-            it.security_protocol == self.protocol.number() && self.servers.contains(&address(it))
-        })
+    /// Whether a broker runs at one of these addresses. If so, the balancer learns the other addresses there, and so does this list.
+    fn follow_brokers(&mut self, image: &Image) -> bool {
+        let is_used = |it: &&Listener| {
+            it.security_protocol == self.protocol.number()
+                && it.name.as_str().eq_ignore_ascii_case(&self.listener)
+        };
+        let known = BTreeSet::from_iter(&self.servers);
+        let (mut servers, mut is_connected) = (Vec::new(), false);
+        for broker in image.cluster.brokers() {
+            let Some(server) = broker.listeners.iter().find(is_used).map(address) else { continue };
+            is_connected |= !broker.fenced && known.contains(&server);
+            if !broker.fenced || known.contains(&server) {
+                servers.push(server);
+            }
+        }
+        if is_connected {
+            self.servers = servers;
+        }
+        is_connected
     }
 }
 
@@ -168,14 +180,18 @@ impl BalancerLauncher {
             }
             let belongs_here = leading == Leading::Here
                 || kafka_leads_since.is_some_and(|since| now >= since + KAFKA_LEADS_FOR);
+            let have_moved =
+                child.as_mut().is_some_and(|(_, given)| self.have_brokers_moved(given));
             match &mut child {
                 Some((running, _)) if !belongs_here => {
                     tracing::info!("stopping the balancer: another controller runs it");
                     stop(running);
                     child = None;
                 }
-                Some((running, given)) if now >= may_start_at && self.have_brokers_moved(given) => {
-                    tracing::info!("restarting the balancer: the brokers have other addresses now");
+                Some((running, _)) if now >= may_start_at && have_moved => {
+                    tracing::info!(
+                        "restarting the balancer: it knows the address of no running broker"
+                    );
                     stop(running);
                     child = None;
                 }
@@ -213,9 +229,9 @@ impl BalancerLauncher {
         }
     }
 
-    fn have_brokers_moved(&self, given: &BrokerAccess) -> bool {
+    fn have_brokers_moved(&self, given: &mut BrokerAccess) -> bool {
         let image = self.published.borrow().image.clone();
-        !given.reaches_a_broker(&image)
+        !given.follow_brokers(&image)
             && broker_access(&image, self.config.listener.as_deref()).is_ok()
     }
 
@@ -324,6 +340,28 @@ mod tests {
         register(&mut image, NodeId(2), Protocol::SaslSsl, true);
         let why = broker_access(&image, None).expect_err("only the others are running");
         assert!(why.contains("INTERNAL with SASL_SSL"), "{why}");
+    }
+
+    #[test]
+    fn balancer_outlives_its_first_broker() {
+        let mut image = Image::empty();
+        register(&mut image, NodeId(1), Protocol::Plaintext, false);
+        let mut access = broker_access(&image, None).expect("a listener");
+        let steps = [
+            (2, false, true),
+            (1, true, true),
+            (2, true, false),
+            (3, false, false),
+            (1, false, true),
+        ];
+        for (id, fenced, is_connected) in steps {
+            register(&mut image, NodeId(id), Protocol::Plaintext, fenced);
+            assert_eq!(
+                access.follow_brokers(&image),
+                is_connected,
+                "broker {id}, fenced: {fenced}"
+            );
+        }
     }
 
     #[test]
