@@ -29,6 +29,8 @@ pub enum Reason {
     Cordoned,
     /// One of its replicas should move, and no broker can take it.
     NoPlace,
+    /// The same, but another of its replicas moves.
+    NoPlaceForOne,
     /// No broker leads it.
     NoLeader,
 }
@@ -47,6 +49,7 @@ impl fmt::Display for Reason {
             Reason::OthersFull => "every broker that may take it would be outside its own limits",
             Reason::NotAsked => "the request does not allow to move it",
             Reason::Cordoned => "Kafka refuses moves that keep a replica on a cordoned broker",
+            Reason::NoPlaceForOne => "one offline replica has no other place, so only others move",
             Reason::NoLeader => "no broker leads it, so it cannot be copied",
             Reason::NoPlace => {
                 "it has an offline replica, and no broker that may get replicas can take it"

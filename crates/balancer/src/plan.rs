@@ -176,16 +176,22 @@ fn between_brokers(
     disks::choose_for_arrivals(wanted, &mut placement);
     let refused = keep_cordoned(cluster, &placement, &cordoned).into_iter();
     let mut left: BTreeMap<u32, Reason> = refused.map(|it| (it, Reason::Cordoned)).collect();
-    // The other replicas of such a partition still move.
-    let is_unchanged =
-        |it: &u32| placement.partition(*it).replicas == wanted.placement.partition(*it).replicas;
-    let stay = stay.iter().map(|it| wanted.placement.partition_of(*it)).filter(is_unchanged);
-    left.extend(stay.map(|it| (it, Reason::NoPlace)));
     if asked.is_some() {
         let leaderless = scope.without_leader(cluster).filter(|it| !is_asked(*it));
         left.extend(leaderless.map(|it| (it, Reason::NoLeader)));
     }
     placement.take_back(left.keys().copied(), &cluster.placement);
+    for partition in stay.iter().map(|it| wanted.placement.partition_of(*it)) {
+        let moves = placement.partition(partition).replicas
+            != cluster.placement.partition(partition).replicas;
+        left.entry(partition).or_insert(if moves {
+            Reason::NoPlaceForOne
+        } else {
+            Reason::NoPlace
+        });
+    }
+    let unmoved = left.iter().filter(|(_, it)| **it == Reason::NoPlace).map(|(it, _)| *it);
+    placement.take_back(unmoved, &cluster.placement);
     let (real_limits, usage) = match std::ptr::eq(cluster, wanted) {
         true => (limits, usage),
         false => {

@@ -183,6 +183,10 @@ impl Scope {
         }
         let fixed_topics = topics(cluster, &exclusions.topics)?;
         let mut homeless = on_dead_disks(cluster);
+        let replica = |slot: &u32| {
+            (cluster.placement.partition_of(*slot), cluster.placement.brokers[*slot as usize])
+        };
+        let mut out_of_sync: BTreeSet<_> = homeless.iter().map(replica).collect();
         if let Request::Rebuild { replicas, .. } = request {
             for it in replicas {
                 // Otherwise the search may find that the replica is best where it is.
@@ -195,8 +199,7 @@ impl Scope {
             homeless.dedup();
         }
         let lagging = exclusions.out_of_sync.iter();
-        let out_of_sync =
-            lagging.filter_map(|(at, id)| Some((*at, cluster.broker(*id)?))).collect();
+        out_of_sync.extend(lagging.filter_map(|(at, id)| Some((*at, cluster.broker(*id)?))));
         Ok(Scope { roles, homeless, fixed_topics, out_of_sync })
     }
 
@@ -236,7 +239,6 @@ impl Scope {
             cluster.placement.slots(*partition).all(|slot| {
                 let broker = cluster.placement.brokers[slot];
                 cluster.brokers[usize::from(broker)].state != BrokerState::Alive
-                    || cluster.is_on_failed_disk(index_u32(slot))
                     || self.out_of_sync.contains(&(*partition, broker))
             })
         })

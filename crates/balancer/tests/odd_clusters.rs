@@ -119,7 +119,10 @@ fn any_request_is_planned_correctly_or_refused() {
                 if let Some(left) = plan.left.iter().find(|it| it.partition == partition) {
                     let must_leave = matches!(request, Request::RemoveBrokers(_))
                         && old.replicas.contains(&named);
-                    assert!(!must_leave || left.reason != Reason::Cordoned, "{case}");
+                    assert!(
+                        !must_leave || !matches!(left.reason, Reason::Cordoned | Reason::NoPlace),
+                        "{case}"
+                    );
                     continue;
                 }
                 let holds = match request {
@@ -130,10 +133,7 @@ fn any_request_is_planned_correctly_or_refused() {
                     // A replica that stays on its broker stays on its disk, whatever the plan says.
                     Request::FixOffline | Request::Rebalance => {
                         let works = |it: &u16| before.contains(it) || !old.replicas.contains(it);
-                        let has_moved_some =
-                            new.replicas.iter().any(|it| !old.replicas.contains(it));
-                        new.replicas.len() == old.replicas.len()
-                            && (new.replicas.iter().all(works) || has_moved_some)
+                        new.replicas.len() == old.replicas.len() && new.replicas.iter().all(works)
                     }
                     Request::PreferredLeaders => new.leader == 0 && new.replicas == old.replicas,
                     Request::ChangeReplication(_) if cluster.name_of(partition).0 == "a" => {

@@ -193,3 +193,26 @@ fn other_requests_do_not_depend_on_a_replica_of_a_failed_disk() {
         assert_eq!((left, plan.steps.is_empty()), (vec![(0, &Reason::NoPlace)], false));
     }
 }
+
+#[test]
+fn removed_broker_gets_the_only_place_before_a_failed_disk() {
+    for replicas in [[0, 1, 2], [1, 0, 2]] {
+        let mut small = Small::equal(4, 1000.0);
+        small.failed_disk = Some((0, "a"));
+        small.add("a", load(10.0), &replicas);
+        let plan = try_plan(&small.build(), &Request::RemoveBrokers(vec![NodeId(1)])).unwrap();
+        let after = plan.placement.partition(0);
+        assert!(!after.replicas.contains(&1));
+        assert!(replicas[0] == 0 || after.leader_broker() != 0, "an offline replica cannot lead");
+        assert_eq!(plan.left[0].reason, Reason::NoPlaceForOne);
+    }
+}
+
+#[test]
+fn rack_of_a_broker_with_a_failed_disk_may_stay_unused() {
+    let mut small = Small::equal(4, 1000.0);
+    (small.racks, small.failed_disk) = (vec!["a", "b", "c", "c"], Some((0, "gone")));
+    small.add("a", load(10.0), &[1, 2, 3]);
+    let plan = try_plan(&small.build(), &Request::Rebalance).unwrap();
+    assert!(!plan.placement.partition(0).replicas.contains(&0));
+}

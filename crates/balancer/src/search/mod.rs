@@ -47,7 +47,8 @@ pub(crate) fn balance(
         if needs_leaders {
             board.replace_leaders();
         }
-        unplaced = board.place(homeless);
+        let (first, optional) = homeless.into_iter().partition(&must_move);
+        unplaced = [board.place(first), board.place(optional)].concat();
         // A replica that shares a rack with another one can stay if there is no better broker.
         unplaced.retain(|slot| problem.is_homeless(*slot));
         if unplaced.iter().any(must_move) {

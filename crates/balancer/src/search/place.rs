@@ -47,6 +47,9 @@ impl Board<'_> {
                 }
             }
             let Some((fit, to)) = best else { return true };
+            if !fit.is_healthy && !self.problem.is_homeless(*slot) {
+                return true;
+            }
             // Replicas share a rack only if no other rack is available.
             if fit.racks < 0 && (!self.problem.is_homeless(*slot) || self.has_free_rack(*slot)) {
                 return true;
