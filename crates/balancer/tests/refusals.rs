@@ -216,3 +216,12 @@ fn rack_of_a_broker_with_a_failed_disk_may_stay_unused() {
     let plan = try_plan(&small.build(), &Request::Rebalance).unwrap();
     assert!(!plan.placement.partition(0).replicas.contains(&0));
 }
+
+#[test]
+fn replica_on_a_failed_disk_is_no_successor() {
+    let mut small = Small::equal(2, 1000.0);
+    small.failed_disk = Some((1, "a"));
+    small.add("a", load(10.0), &[0, 1]);
+    let plan = try_plan(&small.build(), &Request::DemoteBrokers(vec![NodeId(0)])).unwrap();
+    assert_eq!(plan.left[0].reason, Reason::NoOtherLeader);
+}

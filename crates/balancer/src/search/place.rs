@@ -118,7 +118,10 @@ impl Board<'_> {
             let mut best: Option<((bool, f32), u8)> = None;
             for replica in 0..self.replicas(partition).len() {
                 let to = self.replicas(partition)[replica];
-                if !self.problem.roles[usize::from(to)].leads || !self.can_take(to, &load) {
+                if !self.problem.roles[usize::from(to)].leads
+                    || self.problem.is_offline_on(partition, to) == Some(true)
+                    || !self.can_take(to, &load)
+                {
                     continue;
                 }
                 let after = plus(&self.figures[usize::from(to)], &load);
