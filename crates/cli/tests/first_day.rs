@@ -300,7 +300,13 @@ fn balancer_follows_the_brokers_to_new_addresses() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         listener.set_nonblocking(true).unwrap();
         let mut broker = running.broker(id, listener.local_addr().unwrap().port());
-        wait_for("the balancer calls", || listener.accept().ok());
+        // The controller connects too.
+        wait_for("the balancer calls", || {
+            let (mut stream, mut request) = (listener.accept().ok()?.0, [0; 256]);
+            stream.set_read_timeout(Some(std::time::Duration::from_secs(2))).ok()?;
+            let read = std::io::Read::read(&mut stream, &mut request).ok()?;
+            String::from_utf8_lossy(&request[..read]).contains("quorate-balancer").then_some(())
+        });
         assert!(broker.want_fence().unwrap().is_fenced);
     }
 }
