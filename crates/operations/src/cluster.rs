@@ -96,6 +96,11 @@ pub struct ObservedCluster {
 }
 
 impl ObservedCluster {
+    /// Whether this broker is registered and running.
+    pub(crate) fn is_alive(&self, broker: NodeId) -> bool {
+        self.brokers.get(&broker).is_some_and(|it| it.is_alive)
+    }
+
     /// Whether this broker has its replica of a partition in a failed log directory. Such a directory lists nothing.
     pub(crate) fn is_on_failed_disk(&self, partition: &ObservedPartition, broker: NodeId) -> bool {
         self.with_failed_disk.contains(&broker)

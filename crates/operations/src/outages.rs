@@ -50,9 +50,9 @@ impl Outages {
 
 /// A replica that is not yet created looks the same for a moment, and the metadata does not call the lost one offline.
 fn awaits_failed_disk(cluster: &ObservedCluster, partition: &ObservedPartition) -> bool {
-    let is_alive = |id: &NodeId| cluster.brokers.get(id).is_some_and(|it| it.is_alive);
     let target = partition.target.iter().flatten();
-    let mut behind = target.filter(|id| is_alive(id) && !partition.in_sync.contains(id)).peekable();
+    let mut behind =
+        target.filter(|id| cluster.is_alive(**id) && !partition.in_sync.contains(id)).peekable();
     behind.peek().is_some() && behind.all(|id| cluster.is_on_failed_disk(partition, *id))
 }
 

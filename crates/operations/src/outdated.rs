@@ -204,8 +204,7 @@ pub(crate) fn is_reached(
 }
 
 fn is_online(cluster: &ObservedCluster, partition: &ObservedPartition, broker: NodeId) -> bool {
-    cluster.brokers.get(&broker).is_some_and(|it| it.is_alive)
-        && !cluster.is_on_failed_disk(partition, broker)
+    cluster.is_alive(broker) && !cluster.is_on_failed_disk(partition, broker)
 }
 
 /// Counts the partitions that are not as a request wants them, and that these moves leave out.

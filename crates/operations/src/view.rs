@@ -97,7 +97,7 @@ impl<'a> View<'a> {
 
     /// Whether a broker can receive replicas.
     pub fn is_alive(&self, broker: NodeId) -> bool {
-        self.cluster.brokers.get(&broker).is_some_and(|it| it.is_alive)
+        self.cluster.is_alive(broker)
     }
 
     /// Whether the entry can be changed now. Only a broker itself changes its configuration.
