@@ -67,7 +67,7 @@ impl Board<'_> {
         let replicas = self.replicas(self.partition(slot));
         let taken =
             |rack: u16| replicas.iter().any(|it| *it != from && racks[usize::from(*it)] == rack);
-        let has_lost_it = |it| self.problem.is_offline_on(self.partition(slot), it) == Some(true);
+        let has_lost_it = |it| self.problem.is_offline_on(self.partition(slot), it);
         self.problem.receivers.iter().any(|it| !taken(racks[usize::from(*it)]) && !has_lost_it(*it))
     }
 
@@ -75,9 +75,7 @@ impl Board<'_> {
         let partition = self.partition(slot);
         let from = self.broker(slot);
         let leads = self.leads(partition, slot);
-        if self.replicas(partition).contains(&to)
-            || self.problem.is_offline_on(partition, to) == Some(true)
-        {
+        if self.replicas(partition).contains(&to) || self.problem.is_offline_on(partition, to) {
             return;
         }
         self.evaluations -= 1;
@@ -119,7 +117,7 @@ impl Board<'_> {
             for replica in 0..self.replicas(partition).len() {
                 let to = self.replicas(partition)[replica];
                 if !self.problem.roles[usize::from(to)].leads
-                    || self.problem.is_offline_on(partition, to) == Some(true)
+                    || self.problem.is_offline_on(partition, to)
                     || !self.can_take(to, &load)
                 {
                     continue;

@@ -151,19 +151,20 @@ impl<'a> Problem<'a> {
         !self.roles[usize::from(home)].holds || self.homeless.binary_search(&slot).is_ok()
     }
 
-    /// Whether the replica that a broker has before the plan is on a failed disk. `None`: it has no replica of this partition.
-    pub(crate) fn is_offline_on(&self, partition: u32, broker: BrokerIndex) -> Option<bool> {
+    /// Whether a broker has a replica of this partition on a failed disk before the plan.
+    pub(crate) fn is_offline_on(&self, partition: u32, broker: BrokerIndex) -> bool {
         let home = &self.cluster.placement;
-        let slot = home.slots(partition).find(|it| home.brokers[*it] == broker)?;
-        Some(self.cluster.is_on_failed_disk(crate::number::index_u32(slot)))
+        let slot = home.slots(partition).find(|it| home.brokers[*it] == broker);
+        slot.is_some_and(|it| self.cluster.is_on_failed_disk(crate::number::index_u32(it)))
     }
 
     /// Whether a replica goes to this broker only if it has no other place. Until its restart, a broker cannot open a partition
     /// that it has ever had on its failed disk, and it does not say which those are.
     #[inline]
     pub(crate) fn avoids(&self, partition: u32, broker: BrokerIndex) -> bool {
+        let is_new = || !self.cluster.placement.partition(partition).replicas.contains(&broker);
         self.with_failed_disk.contains(&broker)
-            && self.is_offline_on(partition, broker) != Some(false)
+            && (is_new() || self.is_offline_on(partition, broker))
     }
 
     /// Whether the request allows this replica to move.
