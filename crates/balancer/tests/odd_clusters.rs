@@ -123,6 +123,9 @@ fn any_request_is_planned_correctly_or_refused() {
                         !must_leave || !matches!(left.reason, Reason::Cordoned | Reason::NoPlace),
                         "{case}"
                     );
+                    if left.reason == Reason::NoPlaceForOne {
+                        assert!(!must_leave || !new.replicas.contains(&named), "{case}");
+                    }
                     continue;
                 }
                 let holds = match request {
