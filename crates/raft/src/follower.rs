@@ -440,7 +440,7 @@ impl AsFollower<'_> {
         partition: &PartitionData,
     ) -> Result<bool, String> {
         self.check_offered_snapshot(cx, partition)?;
-        if !self.compare_fetched(cx, partition)? {
+        if !self.compare_fetched(cx, partition)? || self.doubts_first_records(partition) {
             return Ok(false);
         }
         let (diverging, snapshot) = (&partition.diverging_epoch, &partition.snapshot_id);

@@ -18,6 +18,7 @@ mod epoch_rpcs;
 mod event;
 mod fetch;
 mod follower;
+mod founder;
 mod handler;
 mod identity;
 mod kraft_version;

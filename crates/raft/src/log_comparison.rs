@@ -89,7 +89,8 @@ impl Raft {
 
     /// Whether this replica keeps its log instead of a restored one. A voter may have acknowledged its records without knowing it.
     fn refuses_as_backup(&self, theirs: OffsetAndEpoch) -> bool {
-        self.is_voter() && self.has_records_to_lose() && self.was_restored_since(theirs)
+        let has_quorum = self.has_records_to_lose() || self.is_empty_founder();
+        self.is_voter() && has_quorum && self.was_restored_since(theirs)
     }
 
     /// Whether the quorum was recovered without this replica: it has refused the log of a recovered leader. It must
@@ -137,12 +138,14 @@ impl AsFollower<'_> {
         }
         // A leader that offered a snapshot instead has deleted that part of its log.
         let batch = self.log.last_batch_until(until).filter(|_| !state.snapshot_offered);
+        let is_doubted = state.is_doubted || state.last_recovery.is_some();
         match batch {
             Some(batch) => Comparison::Batch(batch),
             None if state.leader_is_known_voter => Comparison::Done,
             None if self.has_records_to_lose() || self.does_not_expect(state.leader) => {
                 Comparison::Identity
             }
+            None if is_doubted && self.is_empty_founder() => Comparison::Identity,
             None => Comparison::Done,
         }
     }

@@ -113,6 +113,8 @@ pub(crate) struct Follower {
     pub leader_is_known_voter: bool,
     /// The leader has responded to the question for its voters' directories.
     pub has_named_voters: bool,
+    /// The leader's log may not be that of the quorum that this replica has founded (`founder.rs`).
+    pub is_doubted: bool,
     /// When the leader's log was last recovered, if it was asked (`recovered_quorum.rs`).
     pub last_recovery: Option<Epoch>,
     /// Until then, a response of the leader counts as arriving (`slow_links.rs`).

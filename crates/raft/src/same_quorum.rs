@@ -122,7 +122,10 @@ impl Raft {
         let expected = self.expected_voters();
         let voters: Vec<NodeId> = described.current_voters.iter().map(|it| key_of(it).id).collect();
         let named = named_voters(described);
-        let shares = voters.iter().chain(named.0.keys()).any(|id| expected.contains(id));
+        let shares = match self.is_empty_founder() {
+            true => self.may_have_founded(&voters, named.keys()),
+            false => voters.iter().chain(named.0.keys()).any(|id| expected.contains(id)),
+        };
         (!expected.is_empty() && !shares).then(|| {
             format!(
                 "node {} leads another quorum with the same cluster id: its voters are {voters:?}, and those of this node are {:?}. This \

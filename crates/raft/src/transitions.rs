@@ -307,6 +307,7 @@ impl Raft {
             snapshot_offered: false,
             leader_is_known_voter: false,
             has_named_voters: false,
+            is_doubted: false,
             last_recovery: None,
             receives_until: cx.now.time,
             undecided_since: None,

@@ -1,12 +1,13 @@
 //! An operator who makes mistakes: the wrong format for a lost disk, removed files, old copies, addresses and
 //! lists of voters that are wrong. In the recovery phase, the operator fixes each mistake as the guide describes.
 //!
-//! At most one disk loses its data, and only after every voter has data. The quorum must tolerate that:
+//! At most one disk loses its data, and only after every voter has data or votes. The quorum must tolerate that:
 //! then nothing that was acknowledged may be lost, whatever the mistake.
 
 mod advertised;
 mod clean_up;
 mod disks;
+mod empty_voter;
 mod hostile;
 mod names;
 mod unrepaired;
@@ -379,7 +380,7 @@ impl World {
     }
 
     fn all_voters_count(&self) -> bool {
-        self.options.voter_ids().all(|id| self.hosts[&id].counts)
+        self.options.voter_ids().all(|id| self.hosts[&id].counts || self.is_empty_founder(id))
     }
 
     fn any_voter(&mut self) -> NodeId {

@@ -86,3 +86,14 @@ fn new_voter_does_not_take_an_old_copy_for_its_quorum() {
     let outcome = run(&Options::draw(644).mistaken(Some(Mistake::PutsFirstDiskBack)), false);
     assert_eq!(outcome.failure.map(|it| it.report), None);
 }
+
+/// A voter has no record yet when another one loses its disk, and becomes a quorum of its own.
+#[test]
+fn empty_founder_joins_no_other_quorum() {
+    assert_passes_with_mistakes(342_594);
+}
+
+#[test]
+fn empty_founder_elects_no_backup() {
+    assert_passes_with_mistakes(345_846);
+}

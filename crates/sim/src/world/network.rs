@@ -135,6 +135,9 @@ impl World {
         let Ok(bytes) = request.encode(version) else {
             panic!("a {api} request cannot be encoded in version {version}: {request:?}");
         };
+        if api == ApiKey::Fetch && self.loses_fetch(caller, callee) {
+            return;
+        }
         if let Some(pause) = self.network.travel(&mut self.prng, caller, callee) {
             let life = self.hosts.get(&callee).map_or(0, |host| host.life);
             let (from, to) = (caller, callee);
