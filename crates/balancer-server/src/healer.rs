@@ -4,7 +4,7 @@ use crate::api::Channel;
 use crate::clock::wall_ms;
 use crate::{Controls, Observation, Observations, Requests, Settings};
 use quorate_balancer::Request;
-use quorate_balancer::detect::{Facts, Finding, Kind, Rules, Watch, detect};
+use quorate_balancer::detect::{Facts, Finding, Healing, Kind, Rules, Watch, detect};
 use quorate_base::Time;
 use quorate_operations::{
     Call, ClientRequest, ClientResponse, ExecutorState, MoveLimits, Parameters, Refused, TaskId,
@@ -92,13 +92,14 @@ impl Healer {
         };
         let (rules, seen) = (self.rules.clone(), observation.clone());
         let is_free = state.task.is_none();
+        let healing = self.controls.borrow().healing_in(&state);
         let findings = spawn_blocking(move || find(&seen, &state, &rules)).await;
         let now = self.now();
         // This fails only when the process exits.
         self.watch.update(now, findings.unwrap_or_default());
         // The first observation after an operation may be from before its end.
         if std::mem::replace(&mut self.was_free, is_free) && is_free {
-            self.repair(now, observation.measured).await;
+            self.repair(now, observation.measured, healing).await;
         }
         self.publish(now);
     }
@@ -108,8 +109,7 @@ impl Healer {
     }
 
     /// Requests the repair that is due, in the same way as any client.
-    async fn repair(&mut self, now: Time, measured: f64) {
-        let mut healing = self.controls.borrow().healing.clone();
+    async fn repair(&mut self, now: Time, measured: f64, mut healing: Healing) {
         if measured < MEASURED_MIN {
             healing.delays.retain(|kind, _| match kind {
                 // The load of partitions without a leader is never measured.
@@ -212,7 +212,7 @@ fn find(observation: &Observation, state: &ExecutorState, rules: &Rules) -> Vec<
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_balancer::detect::{Healing, Problem};
+    use quorate_balancer::detect::Problem;
     use quorate_base::NodeId;
     use quorate_client::Options;
 
@@ -222,7 +222,7 @@ mod tests {
     async fn requested(problems: &[(Problem, u32)], measured: f64) -> Option<Request> {
         let (requests, mut pending) = tokio::sync::mpsc::channel(1);
         let healing = Healing { delays: Kind::ALL.map(|it| (it, it.default_delay())).into() };
-        let (_changes, controls) = watch::channel(Controls { healing, ..Controls::default() });
+        let (_changes, controls) = watch::channel(Controls::default());
         let (mut healer, _) =
             Healer::new(&Settings::new(Vec::new(), Options::default()), requests, controls);
         let mut findings = Vec::new();
@@ -231,7 +231,7 @@ mod tests {
             healer.watch.update(Time::ZERO + MINUTE * (60 - age), findings.clone());
         }
         tokio::select! {
-            () = healer.repair(Time::ZERO + MINUTE * 60, measured) => None,
+            () = healer.repair(Time::ZERO + MINUTE * 60, measured, healing) => None,
             request = pending.recv() => match request?.request {
                 ClientRequest::Run(call) => Some(call.parameters.request),
                 other => panic!("{other:?}"),

@@ -1,9 +1,11 @@
 //! The data that the REST API reads without sending requests, and the settings that it can change.
 
 use crate::Compared;
-use quorate_balancer::detect::Healing;
+use quorate_balancer::detect::{Healing, Kind};
 use quorate_balancer::{Cluster, ForecastErrors, Sizing};
 use quorate_base::NodeId;
+use quorate_operations::ExecutorState;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use tokio::sync::watch;
 
@@ -42,4 +44,17 @@ pub struct Controls {
     pub measuring_paused: Option<String>,
     /// Which problems are repaired automatically. The initial value comes from the properties file.
     pub healing: Healing,
+    /// The problems for which that is disabled, although the internal topic does not say so yet.
+    pub no_healing: BTreeSet<Kind>,
+}
+
+impl Controls {
+    /// The self-healing that applies: without the problems that an administrator has disabled.
+    pub(crate) fn healing_in(&self, state: &ExecutorState) -> Healing {
+        let mut healing = self.healing.clone();
+        healing.delays.retain(|kind, _| {
+            !self.no_healing.contains(kind) && !state.no_healing.iter().any(|it| it == kind.name())
+        });
+        healing
+    }
 }

@@ -422,3 +422,30 @@ async fn pages_of_other_sites_change_nothing() {
         assert_eq!(fixture.operations.change(|world| world.taken.is_empty()), status == 403);
     }
 }
+
+#[tokio::test]
+async fn disabled_healing_is_stored_and_also_works_without_brokers() {
+    let fixture = Fixture::start(settings()).await;
+    let send = async |request| fixture.client.send(&line(request)).await.expect("a response").text;
+    let is_on = async || {
+        let body: serde_json::Value =
+            serde_json::from_str(&send("GET state?json=true").await).unwrap();
+        body["AnomalyDetectorState"]["selfHealingEnabled"] == json!(["FULL_DISK"])
+    };
+    let enable = "POST admin?json=true&enable_self_healing_for=full_disk";
+    let disable = "POST admin?json=true&disable_self_healing_for=full_disk";
+    send(enable).await;
+    send(disable).await;
+    assert!(!is_on().await);
+    // Another balancer enables it.
+    assert_eq!(fixture.operations.change(|it| std::mem::take(&mut it.no_healing)), ["full_disk"]);
+    assert!(is_on().await);
+
+    let down = quorate_operations::Refused::Unavailable { why: "no broker".to_owned() };
+    fixture.operations.change(|it| it.refusal = Some(down));
+    assert!(send(disable).await.contains("was not stored"));
+    fixture.operations.change(|it| it.refusal = None);
+    assert!(!is_on().await);
+    send(enable).await;
+    assert!(is_on().await);
+}

@@ -5,13 +5,11 @@
 
 use crate::cluster::ObservedCluster;
 use crate::contents::{Contents, RunDecision, Standing};
-use crate::digest;
 use crate::event::{Action, Event, Failure, NewPlan, RequestNumber, Waiter, WriteResult};
 use crate::mutant::mutated;
-use crate::outdated::{count_left_out, outdated_plan, result_holds, stopped_broker};
-use crate::record::{
-    Approval, Broker, MovesPart, NewLimits, OtherFields, Proposal, Record, Stop, VERSION,
-};
+use crate::outdated::{outdated_plan, result_holds, stopped_broker};
+use crate::proposal::proposal_records;
+use crate::record::{Approval, NewLimits, OtherFields, Record, Stop, VERSION};
 use crate::request::{Call, ClientRequest, MoveLimits, Parameters};
 use crate::restrictions::Restricted;
 use crate::settings::Settings;
@@ -68,8 +66,8 @@ enum Step {
     Confirm(TaskId),
     /// Its record for this running operation is being written.
     WriteChange(TaskId),
-    /// An operator's epoch is being written.
-    WriteFence,
+    /// An operator's epoch or a switch for self-healing is being written.
+    WriteSetting,
 }
 
 /// What all functions here need.
@@ -171,7 +169,16 @@ impl Clients {
                     return respond(number, Ok(ClientResponse::Fence(highest)), cx);
                 }
                 cx.actions.push(Action::Write(number, records));
-                self.requests.insert(number, Pending { step: Step::WriteFence, ..pending });
+                self.requests.insert(number, Pending { step: Step::WriteSetting, ..pending });
+            }
+            (ClientRequest::SwitchHealing(switches), _) => {
+                let records = cx.contents.switch_healing(switches);
+                if records.is_empty() {
+                    let state = cx.contents.executor_state();
+                    return respond(number, Ok(ClientResponse::State(state)), cx);
+                }
+                cx.actions.push(Action::Write(number, records));
+                self.requests.insert(number, Pending { step: Step::WriteSetting, ..pending });
             }
             (ClientRequest::Stop, _) => self.change_running(number, pending, None, cx),
             (ClientRequest::Limit(limits), _) => {
@@ -436,8 +443,8 @@ impl Clients {
                 };
                 respond(number, Ok(response), cx);
             }
-            // Another process may have written a higher one.
-            (WriteResult::Written, Step::WriteFence) => {
+            // Another process may have written another value.
+            (WriteResult::Written, Step::WriteSetting) => {
                 cx.actions.push(Action::ReadTopic(Waiter::Client(number)));
                 self.requests.insert(number, Pending { step: Step::Read, ..pending });
             }
@@ -538,54 +545,4 @@ fn new_id(seed: u64, number: RequestNumber, attempt: u8) -> TaskId {
     let mut prng = Prng::new(seed);
     let mixed = prng.next_u64() ^ number.0.rotate_left(8) ^ u64::from(attempt);
     TaskId(Uuid::random(&mut Prng::new(mixed)))
-}
-
-/// The records of a plan: new brokers, the moves, and the proposal itself last.
-fn proposal_records(
-    id: TaskId,
-    call: &Call,
-    plan: &NewPlan,
-    note: Option<&str>,
-    read_end: Offset,
-    cx: &Context<'_>,
-) -> Vec<Record> {
-    let other = OtherFields::new;
-    let new_brokers = plan.cluster.brokers.keys().filter(|id| !cx.contents.brokers.contains(id));
-    let mut records: Vec<Record> = new_brokers
-        .map(|id| Record::Broker(*id, Broker { version: VERSION, other: other() }))
-        .collect();
-    let mut report = plan.report.clone().with_finite_numbers();
-    report.summary.notes.extend(note.map(str::to_owned));
-    let owned = cx.contents.owner.as_ref().map(|(_, owner)| &owner.requested);
-    let mut moves = Vec::with_capacity(plan.moves.len());
-    for it in &plan.moves {
-        let target = plan.cluster.partitions.get(&it.partition).and_then(|it| it.target.as_ref());
-        let by_others = target.is_some_and(|target| {
-            owned.is_none_or(|owned| {
-                !owned.iter().any(|own| own.partition == it.partition && own.to == *target)
-            })
-        });
-        if by_others {
-            report.summary.notes.push(format!(
-                "{} stays as it is: another administrator is reassigning it.",
-                it.partition
-            ));
-        } else {
-            moves.push(it.clone());
-        }
-    }
-    let mut parts = 0;
-    for moves in moves.chunks(cx.settings.moves_per_record.max(1)) {
-        let (version, written_ms) = (VERSION, cx.now.wall_ms);
-        let part = MovesPart { version, moves: moves.to_vec(), written_ms, other: other() };
-        records.push(Record::Moves(id, parts, Arc::new(part)));
-        parts += 1;
-    }
-    let left_out = count_left_out(&call.parameters.request, &moves, &plan.cluster);
-    let (version, call, digest) = (VERSION, call.clone(), Some(digest::of_moves(&moves)));
-    let (excluded, other) = (cx.settings.excluded_topics.clone(), other());
-    let proposal =
-        Proposal { version, call, read_end, parts, digest, left_out, excluded, report, other };
-    records.push(Record::Proposal(id, Arc::new(proposal)));
-    records
 }

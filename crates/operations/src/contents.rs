@@ -9,6 +9,7 @@ use crate::record::{
 use crate::request::{MoveLimits, Parameters};
 use crate::restrictions::Restricted;
 use crate::task::{ExecutorState, Phase, Task, TaskId, TaskStatus};
+use quorate_balancer::detect::Kind;
 use quorate_base::{NodeId, Offset};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,6 +33,8 @@ pub(crate) struct Contents {
     pub brokers: BTreeSet<NodeId>,
     /// Epochs that operators have sent. Only the highest one counts.
     pub fences: BTreeSet<u64>,
+    /// The problems for which an administrator has disabled self-healing.
+    pub no_healing: BTreeSet<Kind>,
 }
 
 /// Whether an approval has an effect.
@@ -95,6 +98,9 @@ impl Contents {
             Record::Fence(epoch) => {
                 self.fences.insert(epoch);
             }
+            Record::NoHealing(kind) => {
+                self.no_healing.insert(kind);
+            }
             Record::Deleted(key) => self.delete(key),
             Record::Damaged { .. } => {}
         }
@@ -124,6 +130,9 @@ impl Contents {
             Key::Broker(id) => {
                 self.brokers.remove(&id);
             }
+            Key::NoHealing(kind) => {
+                self.no_healing.remove(&kind);
+            }
             Key::Fence(epoch) => {
                 self.fences.remove(&epoch);
             }
@@ -138,6 +147,16 @@ impl Contents {
         }
         let older = self.fences.iter().map(|it| Record::Deleted(Key::Fence(*it)));
         [Record::Fence(epoch)].into_iter().chain(older).collect()
+    }
+
+    /// The records that enable (true) or disable self-healing for these problems, as far as that is a change.
+    pub fn switch_healing(&self, switches: &BTreeMap<Kind, bool>) -> Vec<Record> {
+        let record = |(kind, is_on): (&Kind, &bool)| match (is_on, self.no_healing.contains(kind)) {
+            (true, true) => Some(Record::Deleted(Key::NoHealing(*kind))),
+            (false, false) => Some(Record::NoHealing(*kind)),
+            _ => None,
+        };
+        switches.iter().filter_map(record).collect()
     }
 
     /// Approvals in the order of the topic.
@@ -355,12 +374,16 @@ impl Contents {
     /// The executor's state, according to the topic.
     pub fn executor_state(&self) -> ExecutorState {
         let restricted = Restricted::new(self);
-        let removed_brokers = restricted.removed.into_keys().collect();
-        let demoted_brokers = restricted.demoted.into_keys().collect();
+        let idle = ExecutorState {
+            removed_brokers: restricted.removed.into_keys().collect(),
+            demoted_brokers: restricted.demoted.into_keys().collect(),
+            no_healing: self.no_healing.iter().map(|it| it.name().to_owned()).collect(),
+            ..ExecutorState::default()
+        };
         let Some((id, approval)) =
             self.active().and_then(|id| Some((id, &self.approvals.get(&id)?.1)))
         else {
-            return ExecutorState { removed_brokers, demoted_brokers, ..ExecutorState::default() };
+            return idle;
         };
         let moves = self.moves_of(approval.proposal).unwrap_or_default();
         let operation = self.operations.get(&id).map(|(_, it)| it);
@@ -376,8 +399,7 @@ impl Contents {
             finished_mb: operation.map_or(0, |it| it.bytes_done / MB),
             total_partitions: moves.len() as u64,
             finished_partitions: operation.map_or(0, |it| it.partitions_done),
-            removed_brokers,
-            demoted_brokers,
+            ..idle
         }
     }
 }

@@ -51,6 +51,7 @@ mod outdated;
 mod own_topics;
 mod pacing;
 mod process;
+mod proposal;
 mod rebuild;
 mod record;
 mod refusals;

@@ -6,6 +6,7 @@
 use crate::cluster::{ConfigKey, TopicPartition};
 use crate::request::{Call, MoveLimits};
 use crate::task::{Phase, Report, TaskId};
+use quorate_balancer::detect::Kind;
 use quorate_base::{Epoch, NodeId, Offset};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -43,6 +44,8 @@ pub enum Record {
     /// Any process writes it when an operator sends a higher epoch than the topic has. The epoch is part of the key, so
     /// compaction cannot replace it with a lower one that was written later.
     Fence(u64),
+    /// Any process writes it when an administrator disables self-healing for this kind of problem.
+    NoHealing(Kind),
     /// Deletes the record of a key.
     Deleted(Key),
     /// A record that cannot be read. It is reported and has no effect.
@@ -75,6 +78,8 @@ pub enum Key {
     Broker(NodeId),
     /// `fence/EPOCH`
     Fence(u64),
+    /// `no-healing/KIND`
+    NoHealing(Kind),
 }
 
 /// A plan that a client has seen, or that was made for a client who wanted it executed at once.
@@ -429,6 +434,7 @@ impl Record {
             Record::Owner(_) => Key::Owner,
             Record::Broker(id, _) => Key::Broker(*id),
             Record::Fence(epoch) => Key::Fence(*epoch),
+            Record::NoHealing(kind) => Key::NoHealing(*kind),
             Record::Deleted(key) => *key,
             Record::Damaged { .. } => return None,
         })
@@ -445,7 +451,7 @@ impl Record {
             Record::Operation(_, value) => serde_json::to_string(&**value),
             Record::Owner(value) => serde_json::to_string(&**value),
             Record::Broker(_, value) => serde_json::to_string(value),
-            Record::Fence(_) => Ok(format!("{{\"version\":{VERSION}}}")),
+            Record::Fence(_) | Record::NoHealing(_) => Ok(format!("{{\"version\":{VERSION}}}")),
             Record::Deleted(key) => return Some((key.to_string(), None)),
             Record::Damaged { .. } => return None,
         };
@@ -491,6 +497,7 @@ impl Record {
             }),
             Key::Broker(id) => serde_json::from_slice(value).map(|it| Record::Broker(id, it)),
             Key::Fence(epoch) => Ok(Record::Fence(epoch)),
+            Key::NoHealing(kind) => Ok(Record::NoHealing(kind)),
         };
         record.unwrap_or_else(|error| damaged(error.to_string()))
     }
@@ -508,6 +515,7 @@ impl fmt::Display for Key {
             Key::Owner => f.write_str("owner"),
             Key::Broker(id) => write!(f, "broker/{id}"),
             Key::Fence(epoch) => write!(f, "fence/{epoch}"),
+            Key::NoHealing(kind) => write!(f, "no-healing/{}", kind.name()),
         }
     }
 }
@@ -529,6 +537,7 @@ impl FromStr for Key {
             "owner" => Key::Owner,
             "broker" => Key::Broker(number(words.next())?),
             "fence" => Key::Fence(number(words.next())?),
+            "no-healing" => Key::NoHealing(words.next().and_then(Kind::named).ok_or(())?),
             _ => return Err(()),
         };
         if words.next().is_some() { Err(()) } else { Ok(key) }

@@ -2,8 +2,10 @@
 
 use crate::task::TaskId;
 use quorate_balancer::Request;
+use quorate_balancer::detect::Kind;
 use quorate_base::NodeId;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// What is to be planned or executed. Two requests with equal parameters are the same request: a repeated one gets the task of
 /// the first.
@@ -93,4 +95,6 @@ pub enum ClientRequest {
     Limit(MoveLimits),
     /// Store this epoch of an operator, unless a higher one is stored.
     Fence(u64),
+    /// Disable self-healing for these problems (false), or end that (true).
+    SwitchHealing(BTreeMap<Kind, bool>),
 }

@@ -223,6 +223,9 @@ pub struct ExecutorState {
     /// Brokers that were demoted, and that get no leaders until a request adds them.
     #[serde(default)]
     pub demoted_brokers: Vec<NodeId>,
+    /// The names of the problems for which an administrator has disabled self-healing.
+    #[serde(default)]
+    pub no_healing: Vec<String>,
 }
 
 /// What an execution moves at a moment.
@@ -272,7 +275,7 @@ pub enum ClientResponse {
     Task(Box<Task>),
     /// To `Tasks`: those that exist, the newest first.
     Tasks(Vec<Task>),
-    /// To `State`.
+    /// To `State` and `SwitchHealing`.
     State(ExecutorState),
     /// To `Stop`: the operation that is being stopped, if one ran.
     Stopping(Option<TaskId>),

@@ -7,8 +7,9 @@ use super::handler::ApiResponse;
 use super::query::{Query, wrong};
 use crate::Controls;
 use quorate_balancer::detect::{Healing, Kind};
-use quorate_operations::{ClientRequest, ClientResponse, MoveLimits};
+use quorate_operations::{ClientRequest, ClientResponse, MoveLimits, Refused};
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use tokio::sync::watch;
 
 /// Parses a parameter that lists kinds of problems.
@@ -84,15 +85,11 @@ pub(crate) async fn admin(
             };
             Value::Object(Kind::ALL.iter().map(state).collect())
         };
-        controls.send_modify(|controls| {
-            let delays = &mut controls.healing.delays;
-            result["selfHealingEnabledBefore"] = states(&Healing { delays: delays.clone() });
-            delays.retain(|kind, _| !disabled.contains(kind));
-            for kind in enabled {
-                delays.entry(kind).or_insert(kind.default_delay());
-            }
-            result["selfHealingEnabledAfter"] = states(&controls.healing);
-        });
+        let switches = disabled.into_iter().map(|it| (it, false));
+        let switches = switches.chain(enabled.into_iter().map(|it| (it, true)));
+        let [before, after] = switch_healing(channel, controls, switches.collect()).await?;
+        result["selfHealingEnabledBefore"] = states(&before);
+        result["selfHealingEnabledAfter"] = states(&after);
     }
     if drops.is_some() {
         result["dropRecentBrokersRequest"] = json!(
@@ -100,6 +97,39 @@ pub(crate) async fn admin(
         );
     }
     Ok(result)
+}
+
+/// Enables (true) or disables self-healing, and returns what applies before and after. A failed request can still disable it in this
+/// process: the administrator needs that most when the brokers cannot store anything.
+async fn switch_healing(
+    channel: &Channel,
+    controls: &watch::Sender<Controls>,
+    switches: BTreeMap<Kind, bool>,
+) -> Result<[Healing; 2], Refused> {
+    let ask = async |request| match channel.ask(request).await {
+        Ok(ClientResponse::State(state)) => Ok(state),
+        Err(Refused::Unavailable { why }) => Err(Refused::Unavailable {
+            why: format!(
+                "The change was not stored, so repeat it later. What it disables is off only in this balancer, and only until its \
+                 restart. The cause: {why}"
+            ),
+        }),
+        _ => Err(unexpected()),
+    };
+    let before = controls.borrow().clone();
+    let disabled = switches.iter().filter(|(_, is_on)| !**is_on).map(|(kind, _)| *kind);
+    controls.send_modify(|it| it.no_healing.extend(disabled));
+    let before = before.healing_in(&ask(ClientRequest::State).await?);
+    let state = ask(ClientRequest::SwitchHealing(switches.clone())).await?;
+    controls.send_modify(|it| {
+        for (kind, is_on) in switches {
+            it.no_healing.remove(&kind);
+            if is_on {
+                it.healing.delays.entry(kind).or_insert(kind.default_delay());
+            }
+        }
+    });
+    Ok([before, controls.borrow().healing_in(&state)])
 }
 
 pub(crate) fn pause_measuring(controls: &watch::Sender<Controls>, query: &Query) -> Value {

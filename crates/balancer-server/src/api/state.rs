@@ -2,7 +2,7 @@
 
 use super::error::task_text;
 use crate::{Controls, Detected, Observation};
-use quorate_balancer::detect::{Finding, Kind};
+use quorate_balancer::detect::{Finding, Healing, Kind};
 use quorate_base::utc_text;
 use quorate_operations::{ExecutorState, Phase};
 use serde_json::{Value, json};
@@ -33,7 +33,7 @@ pub(crate) fn state(
         }
     }
     if is_wanted("anomaly_detector") {
-        state["AnomalyDetectorState"] = detector_state(controls, detected);
+        state["AnomalyDetectorState"] = detector_state(&controls.healing_in(executor), detected);
     }
     state
 }
@@ -72,8 +72,8 @@ fn executor_state(executor: &ExecutorState) -> Value {
 }
 
 /// The current problems, in Cruise Control's lists.
-fn detector_state(controls: &Controls, detected: &[Detected]) -> Value {
-    let is_enabled = |kind: &&Kind| controls.healing.delays.contains_key(kind);
+fn detector_state(healing: &Healing, detected: &[Detected]) -> Value {
+    let is_enabled = |kind: &&Kind| healing.delays.contains_key(kind);
     let name = |kind: Kind| kind.name().to_uppercase();
     let (enabled, disabled): (Vec<Kind>, Vec<Kind>) =
         Kind::ALL.iter().partition(|kind| is_enabled(kind));

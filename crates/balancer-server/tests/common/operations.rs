@@ -26,6 +26,7 @@ pub struct World {
     pub brokers: BTreeSet<NodeId>,
     /// The brokers that were once in the cluster.
     pub gone: BTreeSet<NodeId>,
+    pub no_healing: Vec<String>,
     /// If set, every request is refused with this error.
     pub refusal: Option<Refused>,
     /// While this is true, plans are not completed.
@@ -114,7 +115,7 @@ impl World {
                 Ok(ClientResponse::Tasks(self.tasks.iter().rev().filter(wanted).cloned().collect()))
             }
             ClientRequest::State => Ok(ClientResponse::State(match self.running() {
-                None => ExecutorState::default(),
+                None => ExecutorState { no_healing: self.no_healing.clone(), ..Default::default() },
                 Some(task) => ExecutorState {
                     task: Some(task.id),
                     phase: Phase::BrokerMoves,
@@ -127,6 +128,13 @@ impl World {
                 Ok(ClientResponse::Limited(self.running().map(|task| task.id)))
             }
             ClientRequest::Fence(epoch) => Ok(ClientResponse::Fence(epoch)),
+            ClientRequest::SwitchHealing(switches) => {
+                for (kind, is_on) in switches {
+                    self.no_healing.retain(|it| it != kind.name());
+                    self.no_healing.extend((!is_on).then(|| kind.name().to_owned()));
+                }
+                self.respond(ClientRequest::State)
+            }
             ClientRequest::Stop => {
                 let stopped = self.running().map(|task| task.id);
                 self.fail_moves("A client stopped the operation.");

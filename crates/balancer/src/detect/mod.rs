@@ -21,7 +21,7 @@ use std::time::Duration;
 const REPLICAS_MIN: f64 = 2.0;
 
 /// A kind of problem.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Kind {
     /// A broker is offline and has replicas.
     DeadBroker,

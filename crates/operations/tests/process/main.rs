@@ -167,6 +167,20 @@ fn highest_fence_survives_a_restart() {
 }
 
 #[test]
+fn disabled_healing_survives_a_restart() {
+    let mut driver = cluster_to_drain();
+    for (is_on, disabled) in [(false, &["broker_failure"][..]), (true, &[])] {
+        let switches = [(quorate_balancer::detect::Kind::DeadBroker, is_on)];
+        driver.respond(ClientRequest::SwitchHealing(switches.into())).unwrap();
+        driver.restart(Settings::default());
+        let Ok(ClientResponse::State(state)) = driver.respond(ClientRequest::State) else {
+            panic!()
+        };
+        assert_eq!(state.no_healing, disabled);
+    }
+}
+
+#[test]
 fn moves_per_broker_are_limited() {
     let mut driver = cluster_to_drain();
     driver.holds_moves = true;
