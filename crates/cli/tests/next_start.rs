@@ -171,3 +171,12 @@ fn authorizer_is_not_dropped_by_mistake() {
         "every user could",
     );
 }
+
+#[test]
+fn settings_of_the_balancer_are_read() {
+    let (it, enable) = (alone(&[]), "quorate.balancer.enable=true");
+    accepts(&it, enable);
+    assert!(!ask(&it, enable).out.contains("balancer"));
+    ask(&it, &format!("{enable}\ncapacity.config.file=/missing.json"))
+        .assert_out(0, "/missing.json");
+}

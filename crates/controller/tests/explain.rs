@@ -278,6 +278,7 @@ const ROWS: &[Row] = &[
         lines: &[
             "leader: none, since 1970-01-01T01:44:00.000Z (offset 104): broker 3 was fenced",
             "comes back: when it returns: broker 3",
+            "warning: start it only with its data",
             "by force: unclean.leader.election.enable is false; no replica is up",
         ],
     },

@@ -50,6 +50,17 @@ pub struct BrokerAccess {
 }
 
 impl BrokerAccess {
+    /// The settings that the balancer gets in addition to the controller's, as `key=value`.
+    pub fn overrides(&self, config: &BalancerConfig) -> [String; 4] {
+        [
+            format!("bootstrap.servers={}", self.servers.join(",")),
+            format!("security.protocol={}", self.protocol.name()),
+            format!("quorate.balancer.listener.name={}", self.listener),
+            // The controller itself listens on the address in the file.
+            format!("quorate.http.listener={}", config.http.as_deref().unwrap_or_default()),
+        ]
+    }
+
     /// Whether a broker runs at one of these addresses. If so, the balancer learns the other addresses there, and so does this list.
     fn follow_brokers(&mut self, image: &Image) -> bool {
         let is_used = |it: &&Listener| {
@@ -73,7 +84,7 @@ impl BrokerAccess {
 }
 
 fn address(listener: &Listener) -> String {
-    format!("{}:{}", listener.host, listener.port)
+    quorate_client::host_port(listener.host.as_str(), listener.port)
 }
 
 /// Chooses the brokers' listener for the balancer: the one with this name, or the only one. The error says what is missing.
@@ -251,14 +262,7 @@ impl BalancerLauncher {
         // This thread restarts the balancer, so the balancer needs no supervising parent process.
         let mut command = child::own_program(quorate_config::BALANCER_PARENT)?;
         command.arg("balancer").arg(&self.file);
-        let own = [
-            format!("bootstrap.servers={}", access.servers.join(",")),
-            format!("security.protocol={}", access.protocol.name()),
-            format!("quorate.balancer.listener.name={}", access.listener),
-            // The controller itself listens on the address in the file.
-            format!("quorate.http.listener={}", self.config.http.as_deref().unwrap_or_default()),
-        ];
-        for text in self.overrides.iter().chain(&own) {
+        for text in self.overrides.iter().chain(&access.overrides(&self.config)) {
             command.args(["--override", text]);
         }
         command.stdin(Stdio::null());
@@ -326,6 +330,14 @@ mod tests {
             ..Default::default()
         };
         image.apply(&record.into()).expect("applies");
+    }
+
+    #[test]
+    fn ipv6_address_gets_brackets() {
+        let mut image = Image::empty();
+        register(&mut image, NodeId(1), Protocol::Plaintext, false);
+        let listener = image.cluster.broker(NodeId(1)).expect("registered").listeners[0].clone();
+        assert_eq!(address(&Listener { host: "::1".into(), ..listener }), "[::1]:9092");
     }
 
     #[test]

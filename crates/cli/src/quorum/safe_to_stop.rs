@@ -8,13 +8,16 @@ use crate::failure::Failure;
 use crate::migrate_zk::next_start::try_settings;
 use quorate_base::NodeId;
 use quorate_client::{LiveImage, Quorum};
+use quorate_config::connection::Protocol;
 use quorate_config::{ServerConfig, StorageConfig};
 use quorate_controller::ControllerConfig;
 use quorate_ops::names::printable;
 use quorate_ops::stop_node::{
-    brokers_min_insync_replicas, drop_repaired, may_stop_broker, own_brokers, voters_are_known,
+    brokers_min_insync_replicas, drop_repaired, lost_partition, may_stop_broker, own_brokers,
+    voters_are_known,
 };
 use quorate_ops::{ObservedQuorum, keeps_vote, may_stop, missing_listener};
+use quorate_server::balancer::{BrokerAccess, broker_access};
 use quorate_server::survey::next_start::TrialStart;
 use quorate_storage::{
     FileDisk, LOCK, LogConfig, MetaProperties, NodeDirConfig, StorageError, check_directories,
@@ -49,9 +52,13 @@ pub fn safe_to_stop(args: &Parsed) -> Result<(), Failure> {
                     true => questions::check_stop_after_trial(&observed, quorum.options(), id)?,
                     false => questions::check_stop(&observed, quorum.options(), id)?,
                 }
-                Ok(text
-                    + &beyond_vote(&quorum, &observed, &mut live, id, args.has("accept-outage"))?
-                    + &doubts)
+                let mut text = text
+                    + &beyond_vote(&quorum, &observed, &mut live, id, args.has("accept-outage"))?;
+                for next in next_configs.iter().filter(|it| it.trial.get().is_some()) {
+                    next.keeps_replicas(&live)?;
+                    text.extend(next.balancer_doubt(&mut live));
+                }
+                Ok(text + &doubts)
             })
             .and_then(|text| confirm_stop(&quorum, (&observed, began), id).map(|()| text));
         if verdict.is_err() && args.has("wait") && !quorum.is_over() {
@@ -173,6 +180,42 @@ impl NextStart {
         })?;
         drop_repaired(&mut observed.reports, id, observed.leader_id);
         Ok(())
+    }
+
+    /// Fails if a combined node's broker would start without the last complete replica of a partition.
+    fn keeps_replicas(&self, live: &LiveImage) -> Result<(), String> {
+        let Some(node) = &self.config.combined else { return Ok(()) };
+        let id_of = |dir: &PathBuf| MetaProperties::load(&FileDisk, dir).ok()??.directory_id;
+        // A directory that cannot be read may be any.
+        let kept: Option<Vec<_>> = node.broker_dirs.iter().map(id_of).collect();
+        kept.and_then(|it| lost_partition(live.image(), node.broker_id, &it)).map_or(Ok(()), |it| {
+            Err(format!(
+                "{} lacks the log directory of broker {} with the last complete replica of {it}. That partition would come back \
+                 empty. Put the directory back into log.dirs. If its data is lost for good, see `quorate explain`, and ask without --config",
+                self.file, node.broker_id
+            ))
+        })
+    }
+
+    /// A sentence to append if the balancer would refuse this file. Otherwise that shows only when the node leads.
+    fn balancer_doubt(&self, live: &mut LiveImage) -> Option<String> {
+        let config = self.server.as_ref().ok()?.balancer.as_ref()?;
+        let has_brokers = live.catch_up(questions::TIMEOUT).is_ok()
+            && live.image().cluster.brokers().any(|it| !it.fenced);
+        let access = match has_brokers {
+            true => broker_access(live.image(), config.listener.as_deref()),
+            // The other settings can be checked with any broker.
+            false => Ok(BrokerAccess {
+                servers: vec!["localhost:9092".to_owned()],
+                listener: config.listener.clone().unwrap_or_default(),
+                protocol: Protocol::Plaintext,
+            }),
+        };
+        let read = |it: BrokerAccess| {
+            quorate_balancer_server::Settings::read(Path::new(&self.file), &it.overrides(config))
+        };
+        let why = access.and_then(read).and_then(|it| it.api.check_accounts()).err()?;
+        Some(format!(". But with {}, its balancer would not work: {why}", self.file))
     }
 
     /// A sentence to append if the file may not be the one for the node's next start. It may only say how to connect, or come from

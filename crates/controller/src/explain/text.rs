@@ -200,6 +200,11 @@ impl Explanation {
             some => format!("when it returns: {}", joined(some, ", or ")),
         };
         lines.push(("comes back", comebacks));
+        if self.replicas.len() > 1 && self.comebacks.iter().any(|it| !it.unclean) {
+            let warning = "start it only with its data. With an empty disk it may lead too, and the other replicas then delete \
+                           their records. If its data is lost for good, first elect another replica by force";
+            lines.push(("warning", warning.to_owned()));
+        }
         let last = self.partition.last_known_elr();
         if !last.is_empty() {
             lines.push(("last leader", list(last)));
