@@ -1,5 +1,5 @@
 use crate::tls::server_name;
-use crate::{ClientError, Options, Session, Traffic};
+use crate::{ClientError, Options, Session, Traffic, Yielding};
 use bytes::BytesMut;
 use quorate_protocol::{AnyRequest, AnyResponse};
 use quorate_security::outgoing::ClientSecurity;
@@ -38,7 +38,8 @@ impl AsyncConnection {
             None => Box::new(stream),
             Some(tls) => {
                 let name = server_name(address);
-                let secured = async { TlsConnector::from(tls.held()).connect(name?, stream).await };
+                let secured =
+                    async { TlsConnector::from(tls.held()).connect(name?, Yielding(stream)).await };
                 Box::new(secured.await.map_err(|error| ClientError::of_stream(address, error))?)
             }
         };

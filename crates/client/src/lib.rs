@@ -27,6 +27,8 @@ pub mod records;
 mod session;
 mod stream;
 mod tls;
+#[cfg(feature = "tokio")]
+mod yielding;
 
 pub use admin::{Admin, NewTopic, quorum_request};
 #[cfg(feature = "tokio")]
@@ -44,3 +46,5 @@ pub use quorum::{CONTROLLERS, DescribedQuorum, NoLeader, Quorum, host_port};
 pub use session::{BeginLogin, Session, Traffic};
 pub use stream::{Stream, addresses_of};
 pub use tls::tls_fault;
+#[cfg(feature = "tokio")]
+pub use yielding::Yielding;

@@ -10,6 +10,7 @@ use hyper::header::{CONNECTION, HeaderValue};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use quorate_client::Yielding;
 use quorate_security::{ReloadingTlsConfig, tls};
 use std::convert::Infallible;
 use std::io;
@@ -174,7 +175,8 @@ impl Connections {
             return self.converse(stream, from, activity).await;
         };
         let Ok(config) = spawn_blocking(move || tls.current()).await else { return };
-        match timeout(HANDSHAKE_PATIENCE, TlsAcceptor::from(config).accept(stream)).await {
+        match timeout(HANDSHAKE_PATIENCE, TlsAcceptor::from(config).accept(Yielding(stream))).await
+        {
             Ok(Ok(stream)) => self.converse(stream, from, activity).await,
             Ok(Err(error)) => tracing::debug!(%from, %error, "a TLS handshake failed"),
             Err(_) => tracing::debug!(%from, "a TLS handshake took too long"),

@@ -13,6 +13,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Response, StatusCode};
 use hyper_util::rt::TokioIo;
+use quorate_client::Yielding;
 use quorate_config::SocketSizes;
 use quorate_config::address::network;
 use quorate_security::ReloadingTlsConfig;
@@ -117,13 +118,13 @@ async fn shake_hands(
     logins: &Logins,
     who: Holder,
     due: Instant,
-) -> io::Result<TlsStream<TcpStream>> {
+) -> io::Result<TlsStream<Yielding<TcpStream>>> {
     let crowded = || io::Error::other("too many others wait for a handshake");
     let handshake = async {
         first_message(&stream, true).await.map_err(|error| io::Error::other(error.to_string()))?;
         let login = logins.begin(who, due).await.ok_or_else(crowded)?;
         // Another thread reads changed stores. A health check waits neither for a disk nor for a free thread.
-        let accepting = TlsAcceptor::from(tls.held()).accept(stream);
+        let accepting = TlsAcceptor::from(tls.held()).accept(Yielding(stream));
         logins.handshake(who, &login, accepting).await.ok_or_else(crowded)?.0
     };
     timeout_at(due, handshake).await?

@@ -16,8 +16,9 @@ use super::frame::{FrameError, FrameMemory, FrameReader, write_frame_in_time};
 use super::host_names;
 use super::large::listed_bytes;
 use super::logins::{LOGIN_TIMEOUT, Login};
-use super::memory::Holder;
+use super::memory::{Holder, Trust};
 use super::responses::Share;
+use super::rounds::Queue;
 use crate::audit::PendingEntry;
 use crate::driver::lanes::Client;
 use crate::driver::queue::Reply;
@@ -174,13 +175,12 @@ impl Connection {
     async fn exchange(&mut self, login: Option<&Login>) -> Result<(), CloseReason> {
         self.place.iter().for_each(|place| place.is_served(false));
         login.iter().for_each(|login| login.client_is_silent(true));
-        let reading = or_idle(self.context.limits.max_idle, self.next_frame());
-        let (frame, has_waited) = super::pipelines::noting_wait(reading).await;
-        let frame = frame??;
+        self.stream.socket().queue = self.queue();
+        let frame = or_idle(self.context.limits.max_idle, self.next_frame()).await??;
         login.iter().for_each(|login| login.client_is_silent(false));
         self.place.iter().for_each(|place| place.is_served(true));
-        if !has_waited {
-            Box::pin(self.context.pipelines.take_turn(self.holder().trust)).await;
+        if let Some(queue) = self.stream.socket().queue.clone() {
+            Box::pin(queue.take_turn()).await;
         }
         // Boxed, because thousands of connections wait for a request, but few for a response.
         Box::pin(self.respond(frame)).await
@@ -342,6 +342,19 @@ impl Connection {
         written.map_err(|error| match error.kind() {
             io::ErrorKind::TimedOut => CloseReason::Unread,
             _ => CloseReason::Write(error),
+        })
+    }
+
+    /// Where this connection waits for its turns. One that may be a voter's does not wait.
+    fn queue(&self) -> Option<Queue> {
+        let Holder { trust, address } = self.holder();
+        let principal = self.authentication.principal();
+        let may_replicate = |it| self.context.members.may_replicate(it, address);
+        let may_be_voter = trust == Trust::Quorum && principal.is_some_and(may_replicate);
+        (!may_be_voter).then(|| Queue {
+            rounds: self.context.rounds.clone(),
+            client: Client::new(principal.unwrap_or(&Principal::anonymous()), address),
+            trust,
         })
     }
 

@@ -134,18 +134,23 @@ impl Members {
     /// Notes whether the sender of an Envelope may forward requests.
     pub fn check_sender(&self, context: &mut RequestContext) {
         let Some(sender) = &mut context.envelope_sender else { return };
+        sender.is_believed = self.may_replicate(&sender.principal, sender.address);
+    }
+
+    /// Whether this user has the permission that brokers and controllers need.
+    pub fn may_replicate(&self, principal: &Principal, address: IpAddr) -> bool {
         let rules = self.authorizer.as_ref().zip(self.rights.as_ref());
-        sender.is_believed = rules.is_none_or(|(config, (_, published))| {
-            let (acls, operation) = (&published.borrow().image.acls, Operation::ClusterAction);
+        rules.is_none_or(|(config, (_, published))| {
+            let acls = &published.borrow().image.acls;
             authorize(
                 config,
                 acls,
-                &sender.principal,
-                sender.address,
-                operation,
+                principal,
+                address,
+                Operation::ClusterAction,
                 &Resource::Cluster,
             )
-        });
+        })
     }
 
     fn acts_for_cluster(&self, principal: &Principal, address: IpAddr) -> bool {

@@ -19,13 +19,13 @@ pub mod members;
 pub mod memory;
 pub(crate) mod own_login;
 pub mod peer;
-mod pipelines;
 pub mod questions;
 pub mod rate_limited_log;
 mod read_turns;
 mod reads;
 pub mod resolver;
 pub mod responses;
+mod rounds;
 pub mod security;
 mod turns;
 pub mod voter_calls;
@@ -84,7 +84,7 @@ pub struct ConnectionContext {
     large: LargeWork,
     /// Logins of all connections.
     logins: Logins,
-    pipelines: pipelines::Pipelines,
+    rounds: Arc<rounds::Rounds>,
     /// Memory for responses of all connections.
     pub responses: ResponseMemory,
     /// The nodes of the cluster, for which memory is reserved.
@@ -137,7 +137,7 @@ impl ConnectionContext {
             arriving,
             large: LargeWork::default(),
             logins: Logins::default(),
-            pipelines: Default::default(),
+            rounds: Default::default(),
             responses,
             members: Members::fixed(Addresses::new()),
             rate_limited_log,

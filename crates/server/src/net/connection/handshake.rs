@@ -5,6 +5,7 @@ use crate::net::ConnectionContext;
 use crate::net::authentication::Authentication;
 use crate::net::frame::FrameError;
 use crate::net::logins::{Login, first_message};
+use crate::net::rounds::QueuedSocket;
 use quorate_metadata::Str;
 use std::io;
 use std::net::SocketAddr;
@@ -13,6 +14,7 @@ use tokio::io::{AsyncRead, AsyncWrite, Interest};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
 use tokio_rustls::TlsAcceptor;
+use tokio_rustls::server::TlsStream;
 
 /// A connection that can send requests or log in.
 pub(super) struct Begun {
@@ -22,9 +24,21 @@ pub(super) struct Begun {
     pub(super) login: Option<Login>,
 }
 
-pub(super) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+pub(super) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {
+    fn socket(&mut self) -> &mut QueuedSocket;
+}
 
-impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
+impl Stream for QueuedSocket {
+    fn socket(&mut self) -> &mut QueuedSocket {
+        self
+    }
+}
+
+impl Stream for TlsStream<QueuedSocket> {
+    fn socket(&mut self) -> &mut QueuedSocket {
+        self.get_mut().0
+    }
+}
 
 /// Identifies the client, if that is possible without a request.
 pub(super) async fn begin(
@@ -38,7 +52,11 @@ pub(super) async fn begin(
     if gate.tls.is_none() && gate.sasl.is_none() {
         let authentication =
             Authentication::begin(gate, None).map_err(CloseReason::Authentication)?;
-        return Ok(Begun { stream: Box::new(stream), authentication, login: None });
+        return Ok(Begun {
+            stream: Box::new(QueuedSocket::new(stream)),
+            authentication,
+            login: None,
+        });
     }
     let arrived = timeout_at(deadline, first_message(&stream, gate.tls.is_some())).await;
     arrived.map_err(|_| CloseReason::NoRequest)??;
@@ -49,6 +67,7 @@ pub(super) async fn begin(
     if stream.ready(Interest::READABLE).await.is_ok_and(|it| it.is_read_closed()) {
         return Err(FrameError::Closed { inside: false }.into());
     }
+    let stream = QueuedSocket::new(stream);
     let Some(tls) = &gate.tls else {
         let authentication =
             Authentication::begin(gate, None).map_err(CloseReason::Authentication)?;

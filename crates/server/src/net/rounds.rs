@@ -1,0 +1,201 @@
+//! Clients take turns on the socket threads.
+//!
+//! The scheduler is fair to connections, not to clients. If thousands are ready to run, each step of a fetch or a vote waits for a
+//! round over all. So a connection waits in a queue before each read from its socket, and before each request. A read counts because
+//! TLS can spend much time on bytes that contain no request.
+
+use super::memory::Trust;
+use crate::driver::lanes::Client;
+use crate::driver::shares::Shares;
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
+use tokio::sync::Semaphore;
+
+/// How many waiting connections continue in each round of the scheduler: of one level of trust, and of one client.
+const PER_ROUND: usize = 8;
+const OF_ONE_CLIENT: usize = 2;
+
+/// The queues of all connections.
+pub(super) struct Rounds {
+    clients: Shares,
+    levels: [Semaphore; Trust::ALL.len()],
+}
+
+impl Default for Rounds {
+    fn default() -> Rounds {
+        Rounds {
+            clients: Shares::new(OF_ONE_CLIENT),
+            levels: Trust::ALL.map(|_| Semaphore::new(PER_ROUND)),
+        }
+    }
+}
+
+/// Where the connections of one client wait.
+#[derive(Clone)]
+pub(super) struct Queue {
+    pub rounds: Arc<Rounds>,
+    pub client: Client,
+    pub trust: Trust,
+}
+
+impl Queue {
+    /// Waits until a connection may do its next step.
+    pub async fn take_turn(self) {
+        let _own = self.rounds.clients.take(self.client).await;
+        let queue = &self.rounds.levels[self.trust as usize];
+        let _turn = queue.acquire().await;
+        tokio::task::yield_now().await;
+    }
+}
+
+/// A socket that takes a turn before each read.
+pub(super) struct QueuedSocket {
+    socket: TcpStream,
+    /// `None`: reads do not wait.
+    pub queue: Option<Queue>,
+    /// A task, because the caller may abandon a read. A future that nobody polls would keep its turn.
+    turn: Option<tokio::task::JoinHandle<()>>,
+}
+
+impl QueuedSocket {
+    pub fn new(socket: TcpStream) -> QueuedSocket {
+        QueuedSocket { socket, queue: None, turn: None }
+    }
+}
+
+impl Drop for QueuedSocket {
+    fn drop(&mut self) {
+        self.turn.iter().for_each(|it| it.abort());
+    }
+}
+
+impl AsyncRead for QueuedSocket {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let this = self.get_mut();
+        if let Some(queue) = &this.queue {
+            ready!(this.socket.poll_read_ready(cx))?;
+            let turn = this.turn.get_or_insert_with(|| tokio::spawn(queue.clone().take_turn()));
+            // That fails only when the runtime ends.
+            let _ = ready!(Pin::new(turn).poll(cx));
+            this.turn = None;
+        }
+        Pin::new(&mut this.socket).poll_read(cx, buffer)
+    }
+}
+
+impl AsyncWrite for QueuedSocket {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.socket).poll_write(cx, bytes)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        parts: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.socket).poll_write_vectored(cx, parts)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.socket.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.socket).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.socket).poll_shutdown(cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_controller::Principal;
+    use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    fn queue(rounds: &Arc<Rounds>, address: u32) -> Queue {
+        let client = Client::new(&Principal::anonymous(), address.to_be_bytes().into());
+        Queue { rounds: rounds.clone(), client, trust: Trust::Stranger }
+    }
+
+    /// The most steps of others between two of a client with this queue, until there were `total`.
+    async fn longest_wait(queue: Option<Queue>, steps: Arc<AtomicUsize>, total: usize) -> usize {
+        let client = tokio::spawn(async move {
+            let (mut done, mut longest) = (0, 0);
+            while done < total {
+                match queue.clone() {
+                    Some(queue) => queue.take_turn().await,
+                    None => tokio::task::yield_now().await,
+                }
+                let before = std::mem::replace(&mut done, steps.load(Relaxed));
+                longest = longest.max(done - before);
+            }
+            longest
+        });
+        client.await.unwrap()
+    }
+
+    fn flood(rounds: &Arc<Rounds>, addresses: u32) -> Arc<AtomicUsize> {
+        let steps = Arc::new(AtomicUsize::new(0));
+        for connection in 0..1000 {
+            let (queue, steps) = (queue(rounds, connection % addresses), steps.clone());
+            tokio::spawn(async move {
+                for _ in 0..5 {
+                    queue.clone().take_turn().await;
+                    steps.fetch_add(1, Relaxed);
+                }
+            });
+        }
+        steps
+    }
+
+    #[tokio::test]
+    async fn round_does_not_grow_with_the_connections() {
+        let longest = longest_wait(None, flood(&Arc::default(), 1000), 5000).await;
+        assert!(longest <= 4 * PER_ROUND, "a voter waited for {longest} requests");
+    }
+
+    #[tokio::test]
+    async fn client_does_not_wait_for_all_connections_of_another() {
+        let rounds = Arc::default();
+        let longest = longest_wait(Some(queue(&rounds, 1)), flood(&rounds, 1), 5000).await;
+        assert!(longest <= 4 * PER_ROUND, "it waited for {longest} requests");
+    }
+
+    #[tokio::test]
+    async fn reads_take_turns_and_abandoned_ones_keep_none() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (rounds, mut sockets) = (Arc::default(), Vec::new());
+        for _ in 0..=PER_ROUND {
+            let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+            client.write_all(b"a").await.unwrap();
+            let mut socket = QueuedSocket::new(listener.accept().await.unwrap().0);
+            socket.queue = Some(queue(&rounds, 1));
+            socket.socket.readable().await.unwrap();
+            tokio::select! {
+                biased;
+                _ = socket.read_u8() => panic!("it took no turn"),
+                () = async {} => {}
+            }
+            sockets.push(socket);
+        }
+        for socket in sockets.iter_mut().rev() {
+            assert_eq!(socket.read_u8().await.unwrap(), b'a');
+        }
+    }
+}
