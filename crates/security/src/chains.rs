@@ -13,6 +13,22 @@ const INTERMEDIATES_MAX: usize = 9;
 /// at most 127 steps.
 const PER_SUBJECT_MAX: usize = 2;
 
+/// A connection keeps its client's whole chain. The size is Java's limit (`jdk.tls.maxHandshakeMessageSize`).
+const KEPT_MAX: usize = 32;
+const KEPT_BYTES_MAX: usize = 32 * 1024;
+
+/// Fails if a connection would need too much memory for these intermediates.
+pub(crate) fn check_size(sent: &[CertificateDer<'_>]) -> Result<(), rustls::Error> {
+    let (count, bytes) = (sent.len(), sent.iter().map(|it| it.len()).sum::<usize>());
+    if count > KEPT_MAX || bytes > KEPT_BYTES_MAX {
+        return Err(rustls::Error::General(format!(
+            "the client has sent {count} certificates of authorities with {bytes} bytes. Allowed are {KEPT_MAX} with \
+             {KEPT_BYTES_MAX} bytes: remove the unused ones from its key store"
+        )));
+    }
+    Ok(())
+}
+
 /// The intermediates that the search may use. Leaving one out never makes a chain valid.
 pub(crate) fn searched<'a>(sent: &[CertificateDer<'a>]) -> Vec<CertificateDer<'a>> {
     let mut kept: Vec<(Vec<u8>, &CertificateDer<'a>)> = Vec::new();

@@ -1,7 +1,7 @@
 //! Converts TLS settings to `rustls` configurations. Adds what Java accepts but `rustls` does not: trusted certificates
 //! that are not authorities, and names in the subject.
 
-use crate::chains::searched;
+use crate::chains::{check_size, searched};
 use crate::settings::{ClientAuth, TlsSettings};
 use crate::stores::{StoreError, load_keys, load_trust};
 use crate::{dn, shorten};
@@ -400,7 +400,7 @@ impl ClientCertVerifier for Clients {
         let verifier = self.trust.verifier_for(leaf);
         let verdict =
             verifier.and_then(|it| it.verify_client_cert(leaf, &searched(intermediates), now));
-        match verdict.and_then(|it| check_may_sign(leaf).map(|()| it)) {
+        let verified = match verdict.and_then(|it| check_may_sign(leaf).map(|()| it)) {
             Err(_) if is_trusted_itself(&self.trust.certificates, leaf, now) => {
                 Ok(ClientCertVerified::assertion())
             }
@@ -409,7 +409,8 @@ impl ClientCertVerifier for Clients {
                 Err(error)
             }
             verdict => verdict,
-        }
+        }?;
+        check_size(intermediates).map(|()| verified)
     }
 
     signatures_as_by_inner!();

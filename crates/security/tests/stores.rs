@@ -347,3 +347,20 @@ fn keys_count_only_for_their_usage() {
         );
     }
 }
+
+#[test]
+fn padded_chain_is_refused() {
+    let home = tempfile::tempdir().unwrap();
+    for (count, size) in [(1000, 1), (8, 2000)] {
+        let node = with_chain(home.path(), 1, 1);
+        let file = home.path().join("keys-1.pem");
+        let padding = format!(
+            "-----BEGIN CERTIFICATE-----\n{}-----END CERTIFICATE-----\n",
+            "AAAA\n".repeat(size)
+        );
+        std::fs::write(&file, std::fs::read_to_string(&file).unwrap() + &padding.repeat(count))
+            .unwrap();
+        let refusal = handshake(&node, &node, "localhost").unwrap_err();
+        assert!(refusal.contains("remove the unused ones"), "{refusal}");
+    }
+}
