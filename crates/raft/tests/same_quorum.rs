@@ -409,3 +409,26 @@ fn former_leader_asks_its_bootstrap_servers_if_its_voters_are_gone() {
         }
     }
 }
+
+/// Node 2 leads alone and offers a snapshot. It has either its first disk, or a new one.
+#[test]
+fn empty_founder_takes_no_snapshot_from_a_new_disk() {
+    for leader in [key(2), on_disk(2, 999)] {
+        let log = LogSummary { start: 0, end: at(0, 0), epoch_starts: Vec::new() };
+        let setup = Setup { dynamic: true, log, state: Some(epoch(4)), ..Setup::default() };
+        let (mut one, _) = setup.start();
+        let (rpc, _) = one.follow(2, 6);
+        one.ignores_describe = true;
+        let snapshot_id = SnapshotId { end_offset: 50, epoch: 6, ..Default::default() };
+        let offer = PartitionData { snapshot_id, ..from(NodeId(2), 6) };
+        let offer = PeerResponse::Fetch(fetch_answer(offer));
+        let rpc = sent_describe(&one.respond(rpc, offer.clone())).expect("it asks first");
+        let actions = one.respond(rpc, described(2, 6, leader.directory_id));
+        if leader == key(2) {
+            let (rpc, _) = sent_fetch(&actions).expect("it follows");
+            assert!(sent_chunk_request(&one.respond(rpc, offer)).is_some());
+        } else {
+            assert!(warnings(&actions).contains("copies nothing"), "{actions:?}");
+        }
+    }
+}
