@@ -208,7 +208,7 @@ fn look_up_always<T: Send + Sync + 'static>(
     seen
 }
 
-/// Resolves the nodes that are not in `done` yet. If a lookup fails, keeps the previous addresses.
+/// Resolves the nodes that are not in `done` yet. If all lookups for a node fail, keeps the previous addresses.
 async fn look_up(
     names: &Resolver,
     hosts: BTreeMap<NodeId, Hosts>,
@@ -235,8 +235,11 @@ async fn look_up(
             });
         }
         let Some(ended) = running.join_next().await else { break };
-        if let Ok((node, hosts, Some(addresses))) = ended {
+        let Ok((node, hosts, (addresses, is_complete))) = ended else { continue };
+        if is_complete {
             resolved.push((node, hosts));
+        }
+        if is_complete || !addresses.is_empty() {
             found.send_modify(|all| _ = all.insert(node, addresses));
         }
     }
@@ -244,8 +247,8 @@ async fn look_up(
     done.extend(resolved);
 }
 
-/// Returns `None` if one of the lookups failed. It still makes the others, because the resolver remembers them for an election.
-async fn addresses(names: &Resolver, hosts: &BTreeSet<String>) -> Option<BTreeSet<IpAddr>> {
+/// The addresses that were found, and whether all lookups worked. A listener for clients often has a name that controllers cannot resolve.
+async fn addresses(names: &Resolver, hosts: &BTreeSet<String>) -> (BTreeSet<IpAddr>, bool) {
     let (mut all, mut is_complete) = (BTreeSet::new(), true);
     for host in hosts {
         match tokio::time::timeout(LOOK_UP_TIMEOUT, names.addresses(host, 0)).await {
@@ -253,7 +256,7 @@ async fn addresses(names: &Resolver, hosts: &BTreeSet<String>) -> Option<BTreeSe
             _ => is_complete = false,
         }
     }
-    is_complete.then_some(all)
+    (all, is_complete)
 }
 
 #[cfg(test)]
@@ -395,12 +398,14 @@ mod tests {
 
     #[tokio::test]
     async fn unknown_name_of_one_listener_hides_no_other() {
-        let (asked, seen) = std::sync::mpsc::channel();
-        let names = Resolver::with(3, move |name| {
-            asked.send(name.to_owned()).unwrap();
-            Err(std::io::Error::other("Name or service not known"))
+        let names = Resolver::with(3, |name| match name {
+            "b" => Ok(vec![VOTER]),
+            _ => Err(std::io::Error::other("Name or service not known")),
         });
-        assert_eq!(addresses(&names, &["a", "b"].map(str::to_owned).into()).await, None);
-        assert_eq!(Vec::from_iter(seen.try_iter()), ["a", "b"]);
+        let ((found, seen), mut done) = (watch::channel(Addresses::new()), BTreeMap::new());
+        let hosts = [(NodeId(2), (0, ["a", "b"].map(str::to_owned).into()))];
+        look_up(&names, hosts.into(), &mut done, &found).await;
+        assert_eq!(seen.borrow()[&NodeId(2)], [VOTER].into());
+        assert!(done.is_empty(), "the next round tries again");
     }
 }
