@@ -427,7 +427,8 @@ fn port_with_tls_responds_only_to_clients_with_certificate() {
     assert_eq!(listener.name, "HTTPS");
     let settings = config.security.listeners["HTTPS"].tls.as_ref();
     let tls = quorate_server::net::security::load_tls("HTTPS", settings).unwrap();
-    let http = TestHttp::start_with(tls.map(Arc::new), HttpLimits::default(), &[]);
+    let limits = HttpLimits { first_request: DEADLINE, ..HttpLimits::default() };
+    let http = TestHttp::start_with(tls.map(Arc::new), limits, &[]);
 
     let ask = |with_certificate: bool| {
         let mut roots = RootCertStore::empty();
@@ -448,6 +449,11 @@ fn port_with_tls_responds_only_to_clients_with_certificate() {
         let name = ServerName::try_from("localhost").unwrap();
         let session = ClientConnection::new(Arc::new(client), name).unwrap();
         let mut stream = StreamOwned::new(session, http.connect());
+        // Silent connections arrive in the middle of the handshake, and replace only each other.
+        stream.conn.write_tls(&mut stream.sock).unwrap();
+        stream.sock.peek(&mut [0]).unwrap();
+        let silent = Vec::from_iter((0..2 * limits.connections).map(|_| http.connect()));
+        assert_eq!(silent[limits.connections / 2].peek(&mut [0]).unwrap(), 0);
         let request = b"GET /livez HTTP/1.1\r\nConnection: close\r\n\r\n";
         let mut response = String::new();
         let _ = stream.write_all(request).and_then(|()| stream.read_to_string(&mut response));

@@ -85,14 +85,15 @@ pub async fn serve(bound: BoundListener, tls: HttpTls, pages: Pages, limits: Htt
         let (pages, tls, logins) = (pages.clone(), tls.clone(), logins.clone());
         let address = from.ip().to_canonical();
         let who = Holder { trust: Trust::Stranger, address: network(address) };
-        crowd.join(address, who.address, |place| {
+        crowd.join(who.address, who.address, |place| {
             let task = tokio::spawn(async move {
                 // A response is one single write.
                 let _ = stream.set_nodelay(true);
                 let due = Instant::now() + limits.first_request;
                 let ended = match tls {
                     None => converse(stream, &pages, &place, limits, due).await,
-                    Some(tls) => match shake_hands(stream, &tls, &logins, who, due).await {
+                    Some(tls) => match shake_hands(stream, &tls, &logins, (who, &place), due).await
+                    {
                         Ok(stream) => converse(stream, &pages, &place, limits, due).await,
                         Err(error) => {
                             return tracing::debug!(%from, %error, "a TLS handshake failed");
@@ -116,12 +117,14 @@ async fn shake_hands(
     stream: TcpStream,
     tls: &ReloadingTlsConfig<ServerConfig>,
     logins: &Logins,
-    who: Holder,
+    (who, place): (Holder, &Place),
     due: Instant,
 ) -> io::Result<TlsStream<Yielding<TcpStream>>> {
     let crowded = || io::Error::other("too many others wait for a handshake");
     let handshake = async {
         first_message(&stream, true).await.map_err(|error| io::Error::other(error.to_string()))?;
+        // Otherwise a flood of silent connections would replace this one during its round trips.
+        place.is_served(true);
         let login = logins.begin(who, due).await.ok_or_else(crowded)?;
         // Another thread reads changed stores. A health check waits neither for a disk nor for a free thread.
         let accepting = TlsAcceptor::from(tls.held()).accept(Yielding(stream));
