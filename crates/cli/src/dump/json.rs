@@ -9,7 +9,15 @@ use base64::engine::general_purpose::STANDARD;
 
 /// A JSON string.
 pub fn text(value: &str) -> String {
-    serde_json::Value::from(value).to_string()
+    let mut escaped = String::new();
+    // JSON allows the control characters from U+007F on, but a terminal obeys them.
+    for it in serde_json::Value::from(value).to_string().chars() {
+        match it.is_control() {
+            true => escaped += &format!("\\u{:04x}", u32::from(it)),
+            false => escaped.push(it),
+        }
+    }
+    escaped
 }
 
 /// Standard base64, padded.
@@ -212,6 +220,11 @@ mod tests {
              \"isr\":[1,-2],\"none\":null,\"inner\":[{\"hostName\":\"h\",\"type\":-1}],\
              \"ratio\":1.5e300,\"empty\":[]}"
         );
+    }
+
+    #[test]
+    fn name_cannot_control_the_terminal() {
+        assert_eq!(text("\u{9b}2J"), r#""\u009b2J""#);
     }
 
     #[test]
