@@ -449,3 +449,16 @@ async fn disabled_healing_is_stored_and_also_works_without_brokers() {
     send(enable).await;
     assert!(is_on().await);
 }
+
+#[tokio::test]
+async fn state_that_was_never_read_is_unknown() {
+    let fixture = Fixture::start(settings()).await;
+    let down = quorate_operations::Refused::Unavailable { why: "no broker".to_owned() };
+    for (refusal, part) in
+        [(Some(down.clone()), "are unknown"), (None, "NO_TASK"), (Some(down), "the last ones")]
+    {
+        fixture.operations.change(|it| it.refusal = refusal);
+        let response = fixture.client.send(&line("GET state?json=true")).await.expect("a response");
+        assert!(response.text.contains(part), "{response:?}");
+    }
+}

@@ -180,3 +180,12 @@ fn settings_of_the_balancer_are_read() {
     ask(&it, &format!("{enable}\ncapacity.config.file=/missing.json"))
         .assert_out(0, "/missing.json");
 }
+
+#[test]
+fn balancer_needs_its_key_store_and_address() {
+    let (it, enable) = (alone(&[]), "quorate.balancer.enable=true");
+    accepts(&it, enable);
+    let store = "webserver.ssl.enable=true\nwebserver.ssl.keystore.password=a\nwebserver.ssl.keystore.location=/missing";
+    ask(&it, &format!("{enable}\n{store}")).assert_out(0, "webserver.ssl: /missing");
+    ask(&it, &format!("{enable}\nwebserver.http.address=192.0.2.1")).assert_out(0, "192.0.2.1");
+}

@@ -278,7 +278,7 @@ const ROWS: &[Row] = &[
         lines: &[
             "leader: none, since 1970-01-01T01:44:00.000Z (offset 104): broker 3 was fenced",
             "comes back: when it returns: broker 3",
-            "warning: start it only with its data",
+            "warning: start a broker only with its data",
             "by force: unclean.leader.election.enable is false; no replica is up",
         ],
     },
@@ -340,7 +340,7 @@ const ROWS: &[Row] = &[
         },
         summary: "offline until one of these returns: broker 1 (if it was shut down, and has not crashed) or \
                   broker 2 (if it was shut down, and has not crashed)",
-        lines: &["last leader: 2"],
+        lines: &["only if the data of 1 and 2 is lost for good", "last leader: 2"],
     },
     Row {
         what: "offline without eligible replicas: the last known leader",

@@ -3,7 +3,7 @@
 use crate::health::{Reports, TimedReport};
 use crate::what_if::{TopicPartition, fence};
 use crate::{ObservedQuorum, Program};
-use quorate_base::{NodeId, Uuid};
+use quorate_base::NodeId;
 use quorate_config::{ZK_MIGRATION_FLAG, combined};
 use quorate_controller::ControllerConfig;
 use quorate_metadata::Image;
@@ -210,23 +210,6 @@ pub fn may_stop_broker(
     }
 }
 
-/// A partition whose last complete replica this broker would lose if it started with only these directories.
-pub fn lost_partition(
-    image: &Image,
-    broker: NodeId,
-    directories: &[Uuid],
-) -> Option<TopicPartition> {
-    image.topics.on_broker(broker).find_map(|(topic, index)| {
-        let (topic, partition) =
-            image.topics.by_id(topic).zip(image.topics.partition(topic, index))?;
-        let directory = partition.directory_on(broker)?;
-        let is_dropped = !directory.is_reserved() && !directories.contains(&directory);
-        let is_last = partition.isr().iter().chain(partition.elr()).all(|it| *it == broker);
-        (is_dropped && is_last)
-            .then(|| TopicPartition { topic: topic.name.to_string(), partition: index })
-    })
-}
-
 /// The highest `min.insync.replicas` of the combined nodes, whose controllers have the files of their brokers. Else the leader's.
 pub fn brokers_min_insync_replicas(observed: &ObservedQuorum) -> Option<i32> {
     let combined = own_brokers(observed, &observed.reports).into_keys();
@@ -246,33 +229,6 @@ mod tests {
 
     fn with(id: i32, report: NodeReport) -> Reports {
         [(NodeId(id), Ok(TimedReport { report, ..Default::default() }))].into()
-    }
-
-    #[test]
-    fn directory_with_a_last_replica_must_stay() {
-        use quorate_protocol::records::{PartitionRecord, TopicRecord};
-        let [topic_id, used, other] = [200, 201, 202].map(Uuid::from_u128);
-        for (isr, kept, is_lost) in [
-            (&[1][..], other, true),
-            (&[1], used, false),
-            (&[1, 2], other, false),
-            (&[2], other, false),
-        ] {
-            let mut image = Image::empty();
-            image
-                .apply(&TopicRecord { name: "a".into(), topic_id, ..Default::default() }.into())
-                .unwrap();
-            let partition = PartitionRecord {
-                topic_id,
-                partition_id: 0,
-                replicas: vec![1, 2],
-                isr: isr.to_vec(),
-                directories: vec![used, Uuid::DIR_UNASSIGNED],
-                ..Default::default()
-            };
-            image.apply(&partition.into()).unwrap();
-            assert_eq!(lost_partition(&image, NodeId(1), &[kept]).is_some(), is_lost, "{isr:?}");
-        }
     }
 
     #[test]

@@ -73,7 +73,7 @@ pub(crate) struct Api {
     controls: Arc<watch::Sender<Controls>>,
     reviews: Option<Reviews>,
     /// The last known state of the executor. It is used while the operations do not respond.
-    executor: Mutex<ExecutorState>,
+    executor: Mutex<Option<ExecutorState>>,
     counts: RequestCounts,
     fence: Fence,
     scores: ScoreCache,
@@ -230,11 +230,11 @@ impl Api {
 
     /// The state of the executor, and whether it is current. If the operations do not respond, returns the last known
     /// state.
-    async fn executor_state(&self) -> (ExecutorState, bool) {
+    async fn executor_state(&self) -> (Option<ExecutorState>, bool) {
         let asked = timeout(STATE_PATIENCE, self.channel.ask(ClientRequest::State)).await;
         let mut known = self.executor.lock().unwrap_or_else(PoisonError::into_inner);
         let is_current = if let Ok(Ok(ClientResponse::State(newest))) = asked {
-            *known = newest;
+            *known = Some(newest);
             true
         } else {
             false
@@ -244,7 +244,7 @@ impl Api {
 
     /// The metrics page for Prometheus.
     pub(crate) async fn metrics(self: Arc<Api>) -> String {
-        let (executor, _) = self.executor_state().await;
+        let executor = self.executor_state().await.0.unwrap_or_default();
         let observation = self.observations.borrow().clone();
         let written = spawn_blocking(move || {
             let detected = self.detections.borrow().clone();
@@ -260,11 +260,23 @@ impl Api {
         let (controls, detected) =
             (self.controls.borrow().clone(), self.detections.borrow().clone());
         let parts = query.list("substates");
-        let mut state = state(&parts, &executor, observation.as_deref(), &controls, &detected);
+        let is_known = executor.is_some();
+        let mut state = state(
+            &parts,
+            &executor.unwrap_or_default(),
+            observation.as_deref(),
+            &controls,
+            &detected,
+        );
         if !is_current {
-            state["message"] = json!(
-                "The operations do not respond: ExecutorState is the last one that is known. Check the connection to Kafka."
-            );
+            let what = if is_known {
+                "are the last ones that are known"
+            } else {
+                "are unknown, and shown as at a first start"
+            };
+            state["message"] = json!(format!(
+                "The operations do not respond: ExecutorState and the switches for self-healing {what}. Check the connection to Kafka."
+            ));
         }
         state
     }

@@ -65,6 +65,18 @@ impl ApiSettings {
             .map_or(Ok(()), |it| super::accounts::Accounts::load(it).map(drop))
     }
 
+    /// Returns why the API could not start on this machine. It does not try the port, which a running balancer may have.
+    pub fn check_start(&self) -> Result<(), String> {
+        if let Some(tls) = &self.tls {
+            quorate_security::tls::server(tls).map_err(|why| format!("webserver.ssl: {why}"))?;
+        }
+        if let Ok(address) = self.host.parse::<std::net::IpAddr>() {
+            std::net::TcpListener::bind((address, 0))
+                .map_err(|why| format!("webserver.http.address={address}: {why}"))?;
+        }
+        self.check_accounts()
+    }
+
     /// Reads the settings. Adds errors to `problems`.
     pub fn read(get: Lookup<'_>, problems: &mut Vec<Unusable>) -> ApiSettings {
         let read = &mut Reader { get: &|key| get(key).filter(|it| !it.is_empty()), problems };

@@ -150,6 +150,12 @@ impl Remote {
     /// Prints what the balancer does, and its tasks.
     pub fn status(&self) -> Result<(), Failure> {
         let state = self.send(false, "state?json=true&substates=executor,anomaly_detector")?.body;
+        if let Some(why) = state["message"].as_str() {
+            return Err(Failure {
+                message: format!("the balancer's state is not current. {why}"),
+                exit_code: 1,
+            });
+        }
         moved(&state["ExecutorState"]).print();
         problems(&state["AnomalyDetectorState"]).iter().for_each(|it| outln!("{it}"));
         let tasks = self.send(false, "user_tasks?json=true")?.body;

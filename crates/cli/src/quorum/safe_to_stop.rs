@@ -11,10 +11,10 @@ use quorate_client::{LiveImage, Quorum};
 use quorate_config::connection::Protocol;
 use quorate_config::{ServerConfig, StorageConfig};
 use quorate_controller::ControllerConfig;
+use quorate_ops::last_replicas::{NextDirectory, lost_partition};
 use quorate_ops::names::printable;
 use quorate_ops::stop_node::{
-    brokers_min_insync_replicas, drop_repaired, lost_partition, may_stop_broker, own_brokers,
-    voters_are_known,
+    brokers_min_insync_replicas, drop_repaired, may_stop_broker, own_brokers, voters_are_known,
 };
 use quorate_ops::{ObservedQuorum, keeps_vote, may_stop, missing_listener};
 use quorate_server::balancer::{BrokerAccess, broker_access};
@@ -55,7 +55,7 @@ pub fn safe_to_stop(args: &Parsed) -> Result<(), Failure> {
                 let mut text = text
                     + &beyond_vote(&quorum, &observed, &mut live, id, args.has("accept-outage"))?;
                 for next in next_configs.iter().filter(|it| it.trial.get().is_some()) {
-                    next.keeps_replicas(&live)?;
+                    text.extend(next.keeps_replicas(&live)?);
                     text.extend(next.balancer_doubt(&mut live));
                 }
                 Ok(text + &doubts)
@@ -183,15 +183,30 @@ impl NextStart {
     }
 
     /// Fails if a combined node's broker would start without the last complete replica of a partition.
-    fn keeps_replicas(&self, live: &LiveImage) -> Result<(), String> {
-        let Some(node) = &self.config.combined else { return Ok(()) };
-        let id_of = |dir: &PathBuf| MetaProperties::load(&FileDisk, dir).ok()??.directory_id;
-        // A directory that cannot be read may be any.
-        let kept: Option<Vec<_>> = node.broker_dirs.iter().map(id_of).collect();
-        kept.and_then(|it| lost_partition(live.image(), node.broker_id, &it)).map_or(Ok(()), |it| {
+    /// Returns a sentence to append if this user cannot check that.
+    fn keeps_replicas(&self, live: &LiveImage) -> Result<Option<String>, String> {
+        let Some(node) = &self.config.combined else { return Ok(None) };
+        let mut next = Vec::new();
+        for dir in &node.broker_dirs {
+            let id =
+                MetaProperties::load(&FileDisk, dir).ok().flatten().and_then(|it| it.directory_id);
+            next.push(match (id, lock_holder(&dir.join(LOCK))) {
+                (_, Err(why)) if why.kind() == std::io::ErrorKind::PermissionDenied => {
+                    return Ok(Some(format!(
+                        ". But log.dirs was not checked, because this user cannot read {}",
+                        dir.display()
+                    )));
+                }
+                (Some(id), Ok(Some(_))) => NextDirectory::InUse(id),
+                (Some(id), _) => NextDirectory::Unused(id),
+                (None, _) => NextDirectory::Failed,
+            });
+        }
+        lost_partition(live.image(), node.broker_id, &next).map_or(Ok(None), |it| {
             Err(format!(
-                "{} lacks the log directory of broker {} with the last complete replica of {it}. That partition would come back \
-                 empty. Put the directory back into log.dirs. If its data is lost for good, see `quorate explain`, and ask without --config",
+                "{} lacks the log directory of broker {} with the last complete replica of {it}, or names only a copy, which lacks all later \
+                 records. Put it back into log.dirs. To move it, ask without --config, stop the node, and only then copy it. If its data is \
+                 lost for good, see `quorate explain {it}`",
                 self.file, node.broker_id
             ))
         })
@@ -214,7 +229,7 @@ impl NextStart {
         let read = |it: BrokerAccess| {
             quorate_balancer_server::Settings::read(Path::new(&self.file), &it.overrides(config))
         };
-        let why = access.and_then(read).and_then(|it| it.api.check_accounts()).err()?;
+        let why = access.and_then(read).and_then(|it| it.api.check_start()).err()?;
         Some(format!(". But with {}, its balancer would not work: {why}", self.file))
     }
 

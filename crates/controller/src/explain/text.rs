@@ -200,10 +200,15 @@ impl Explanation {
             some => format!("when it returns: {}", joined(some, ", or ")),
         };
         lines.push(("comes back", comebacks));
-        if self.replicas.len() > 1 && self.comebacks.iter().any(|it| !it.unclean) {
-            let warning = "start it only with its data. With an empty disk it may lead too, and the other replicas then delete \
-                           their records. If its data is lost for good, first elect another replica by force";
-            lines.push(("warning", warning.to_owned()));
+        let complete = self.comebacks.iter().filter(|it| !it.unclean).map(|it| it.broker);
+        let complete = Vec::from_iter(complete);
+        if self.replicas.len() > 1 && !complete.is_empty() {
+            let warning = format!(
+                "start a broker only with its data. With an empty disk it may lead, and the other replicas then delete their records. \
+                 Force an election only if the data of {} is lost for good, and stop brokers with new disks first",
+                joined(&complete, " and ")
+            );
+            lines.push(("warning", warning));
         }
         let last = self.partition.last_known_elr();
         if !last.is_empty() {
