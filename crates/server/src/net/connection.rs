@@ -16,7 +16,7 @@ use super::frame::{FrameError, FrameMemory, FrameReader, write_frame_in_time};
 use super::host_names;
 use super::large::listed_bytes;
 use super::logins::{LOGIN_TIMEOUT, Login};
-use super::memory::{Holder, Trust};
+use super::memory::Holder;
 use super::responses::Share;
 use super::rounds::Queue;
 use crate::audit::PendingEntry;
@@ -100,6 +100,8 @@ async fn handle_connection(
         place,
     };
     connection.count_for_principal();
+    let queue = connection.queue(None);
+    connection.stream.queue_reads(&queue);
     let ended = connection.run(login).await;
     if let (Some(brokers), Some(company)) =
         (&connection.context.brokers, connection.watched_broker.take())
@@ -175,13 +177,9 @@ impl Connection {
     async fn exchange(&mut self, login: Option<&Login>) -> Result<(), CloseReason> {
         self.place.iter().for_each(|place| place.is_served(false));
         login.iter().for_each(|login| login.client_is_silent(true));
-        self.stream.socket().queue = self.queue();
         let frame = or_idle(self.context.limits.max_idle, self.next_frame()).await??;
         login.iter().for_each(|login| login.client_is_silent(false));
         self.place.iter().for_each(|place| place.is_served(true));
-        if let Some(queue) = self.stream.socket().queue.clone() {
-            Box::pin(queue.take_turn()).await;
-        }
         // Boxed, because thousands of connections wait for a request, but few for a response.
         Box::pin(self.respond(frame)).await
     }
@@ -193,6 +191,11 @@ impl Connection {
         }
         let frame = RequestFrame::decode(frame)?;
         self.authentication.allows(frame.api, received).map_err(CloseReason::NotAuthenticated)?;
+        let queue = self.queue(frame.client_id.as_deref());
+        self.stream.queue_reads(&queue);
+        if let Some(queue) = queue {
+            Box::pin(queue.take_turn()).await;
+        }
         let mut refused = None;
         let client = self.client();
         let body_bytes = frame.body.len();
@@ -345,17 +348,9 @@ impl Connection {
         })
     }
 
-    /// Where this connection waits for its turns. One that may be a voter's does not wait.
-    fn queue(&self) -> Option<Queue> {
-        let Holder { trust, address } = self.holder();
-        let principal = self.authentication.principal();
-        let may_replicate = |it| self.context.members.may_replicate(it, address);
-        let may_be_voter = trust == Trust::Quorum && principal.is_some_and(may_replicate);
-        (!may_be_voter).then(|| Queue {
-            rounds: self.context.rounds.clone(),
-            client: Client::new(principal.unwrap_or(&Principal::anonymous()), address),
-            trust,
-        })
+    fn queue(&self, client_id: Option<&str>) -> Option<Queue> {
+        let (from, principal) = (self.from.ip().to_canonical(), self.authentication.principal());
+        self.context.rounds.queue(&self.context.members, from, principal, client_id)
     }
 
     /// Whose memory budget this connection uses now.

@@ -131,6 +131,13 @@ impl Members {
         }
     }
 
+    /// The voter that calls with this client id, in Quorate or in Kafka. Any client can send it.
+    pub fn claimed_voter(&self, client_id: &str) -> Option<NodeId> {
+        let id =
+            [CLIENT_ID_PREFIX, "raft-client-"].iter().find_map(|it| client_id.strip_prefix(it));
+        id?.parse().ok().filter(|id| self.voters.borrow().contains_key(id))
+    }
+
     /// Notes whether the sender of an Envelope may forward requests.
     pub fn check_sender(&self, context: &mut RequestContext) {
         let Some(sender) = &mut context.envelope_sender else { return };

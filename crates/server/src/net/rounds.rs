@@ -1,13 +1,16 @@
 //! Clients take turns on the socket threads.
 //!
 //! The scheduler is fair to connections, not to clients. If thousands are ready to run, each step of a fetch or a vote waits for a
-//! round over all. So a connection waits in a queue before each read from its socket, and before each request. A read counts because
-//! TLS can spend much time on bytes that contain no request.
+//! round over all. So a connection waits in a queue before each request. With TLS, it also waits before each read from its socket,
+//! because TLS can spend much time on bytes that contain no request.
 
-use super::memory::Trust;
+use super::members::Members;
+use super::memory::{Holder, Trust};
 use crate::driver::lanes::Client;
 use crate::driver::shares::Shares;
+use quorate_controller::Principal;
 use std::io;
+use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -34,12 +37,35 @@ impl Default for Rounds {
     }
 }
 
+impl Rounds {
+    /// Where a connection waits. `principal` is set after the login. `None`: it does not wait, because it belongs to the cluster.
+    pub fn queue(
+        self: &Arc<Rounds>,
+        members: &Members,
+        from: IpAddr,
+        principal: Option<&Principal>,
+        client_id: Option<&str>,
+    ) -> Option<Queue> {
+        let Holder { trust, address } = members.holder(from, principal);
+        let may_replicate = || principal.is_some_and(|it| members.may_replicate(it, from));
+        let (client, trust) = match client_id.and_then(|it| members.claimed_voter(it)) {
+            _ if trust == Trust::Quorum && may_replicate() => return None,
+            // Behind NAT or a proxy, nothing else shows a voter. A false claim delays only such voters.
+            Some(id) if may_replicate() => {
+                (Client::Principal(format!("voter {id}")), Trust::Quorum)
+            }
+            _ => (Client::new(principal.unwrap_or(&Principal::anonymous()), address), trust),
+        };
+        Some(Queue { rounds: self.clone(), client, trust })
+    }
+}
+
 /// Where the connections of one client wait.
 #[derive(Clone)]
 pub(super) struct Queue {
-    pub rounds: Arc<Rounds>,
-    pub client: Client,
-    pub trust: Trust,
+    rounds: Arc<Rounds>,
+    client: Client,
+    trust: Trust,
 }
 
 impl Queue {
@@ -124,7 +150,6 @@ impl AsyncWrite for QueuedSocket {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_controller::Principal;
     use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -175,6 +200,17 @@ mod tests {
         let rounds = Arc::default();
         let longest = longest_wait(Some(queue(&rounds, 1)), flood(&rounds, 1), 5000).await;
         assert!(longest <= 4 * PER_ROUND, "it waited for {longest} requests");
+    }
+
+    #[tokio::test]
+    async fn voter_behind_a_proxy_does_not_wait_for_a_flood() {
+        let members = Members::fixed([(quorate_base::NodeId(2), [].into())].into());
+        for (client_id, addresses) in [("quorate-2", 1), ("raft-client-2", 1000)] {
+            let (rounds, user) = (Arc::new(Rounds::default()), Principal::anonymous());
+            let queue = rounds.queue(&members, [0; 4].into(), Some(&user), Some(client_id));
+            let longest = longest_wait(queue, flood(&rounds, addresses), 5000).await;
+            assert!(longest <= 4 * PER_ROUND, "it waited for {longest} requests");
+        }
     }
 
     #[tokio::test]

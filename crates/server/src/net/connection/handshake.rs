@@ -5,7 +5,7 @@ use crate::net::ConnectionContext;
 use crate::net::authentication::Authentication;
 use crate::net::frame::FrameError;
 use crate::net::logins::{Login, first_message};
-use crate::net::rounds::QueuedSocket;
+use crate::net::rounds::{Queue, QueuedSocket};
 use quorate_metadata::Str;
 use std::io;
 use std::net::SocketAddr;
@@ -25,18 +25,15 @@ pub(super) struct Begun {
 }
 
 pub(super) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {
-    fn socket(&mut self) -> &mut QueuedSocket;
+    /// Lets later reads wait in this queue. Without TLS they cost too little for that.
+    fn queue_reads(&mut self, _: &Option<Queue>) {}
 }
 
-impl Stream for QueuedSocket {
-    fn socket(&mut self) -> &mut QueuedSocket {
-        self
-    }
-}
+impl Stream for TcpStream {}
 
 impl Stream for TlsStream<QueuedSocket> {
-    fn socket(&mut self) -> &mut QueuedSocket {
-        self.get_mut().0
+    fn queue_reads(&mut self, queue: &Option<Queue>) {
+        self.get_mut().0.queue.clone_from(queue);
     }
 }
 
@@ -52,11 +49,7 @@ pub(super) async fn begin(
     if gate.tls.is_none() && gate.sasl.is_none() {
         let authentication =
             Authentication::begin(gate, None).map_err(CloseReason::Authentication)?;
-        return Ok(Begun {
-            stream: Box::new(QueuedSocket::new(stream)),
-            authentication,
-            login: None,
-        });
+        return Ok(Begun { stream: Box::new(stream), authentication, login: None });
     }
     let arrived = timeout_at(deadline, first_message(&stream, gate.tls.is_some())).await;
     arrived.map_err(|_| CloseReason::NoRequest)??;
@@ -67,13 +60,12 @@ pub(super) async fn begin(
     if stream.ready(Interest::READABLE).await.is_ok_and(|it| it.is_read_closed()) {
         return Err(FrameError::Closed { inside: false }.into());
     }
-    let stream = QueuedSocket::new(stream);
     let Some(tls) = &gate.tls else {
         let authentication =
             Authentication::begin(gate, None).map_err(CloseReason::Authentication)?;
         return Ok(Begun { stream: Box::new(stream), authentication, login: Some(login) });
     };
-    let accepting = TlsAcceptor::from(tls.held()).accept(stream);
+    let accepting = TlsAcceptor::from(tls.held()).accept(QueuedSocket::new(stream));
     let (accepted, certificate) = tokio::select! {
         biased;
         accepted = context.logins.handshake(who, &login, accepting) => {
