@@ -15,7 +15,7 @@
 //!    + 1` other voters. After that it fetches under its own id.
 //! 4. grants a vote only if there is no leader, all other voters have reported where their logs end, fewer than `m`
 //!    logs are empty (its own included), the candidate's log is at least as long as all of them, and the epoch is later
-//!    than the one it knew when it had heard from the last of them.
+//!    than the one it knew when it had heard from the last of them. No log may be a backup that was restored after another one ended.
 //!
 //! Recovery ends when one of these is true:
 //!
@@ -38,7 +38,7 @@ use crate::peers::{Outstanding, Purpose};
 use crate::raft::{Cx, Raft};
 use crate::role::RoleState;
 use crate::{Action, LogLevel, PeerAddress, PeerResponse, RpcFailure};
-use quorate_base::{Epoch, NodeId, OffsetAndEpoch, ReplicaKey, Time};
+use quorate_base::{Epoch, NodeId, OffsetAndEpoch, RESTORE_OFFSET_MARGIN, ReplicaKey, Time};
 use quorate_protocol::ErrorCode;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -256,7 +256,12 @@ impl Raft {
         if empty >= self.voters().majority() {
             return None;
         }
-        ends.into_iter().max()
+        let longest = *ends.iter().max()?;
+        // A restored backup only looks longer than a log from before it.
+        let is_before_restore = |end: &OffsetAndEpoch| {
+            end.offset > 0 && longest.offset - end.offset >= RESTORE_OFFSET_MARGIN / 2
+        };
+        (!ends.iter().any(is_before_restore)).then_some(longest)
     }
 
     /// Records where a candidate's log ends.

@@ -432,3 +432,14 @@ fn empty_founder_takes_no_snapshot_from_a_new_disk() {
         }
     }
 }
+
+#[test]
+fn new_disk_elects_no_backup_next_to_an_earlier_log() {
+    let backup = at(quorate_base::RESTORE_OFFSET_MARGIN + 5, 4);
+    for (other, is_granted) in [(backup, true), (at(10, 3), false)] {
+        let log = LogSummary { start: 0, end: at(0, 0), epoch_starts: Vec::new() };
+        let (mut one, _) = Setup { log, state: None, ..Setup::default() }.start();
+        one.vote(Ask { log: other, ..pre_vote(2, 5) });
+        assert_eq!(one.vote(Ask { log: backup, ..pre_vote(3, 5) }).0.vote_granted, is_granted);
+    }
+}
