@@ -437,6 +437,7 @@ async fn disabled_healing_is_stored_and_also_works_without_brokers() {
     send(enable).await;
     send(disable).await;
     assert!(!is_on().await);
+    assert!(send("GET state?json=true").await.contains("disabledByRequest"));
     // Another balancer enables it.
     assert_eq!(fixture.operations.change(|it| std::mem::take(&mut it.no_healing)), ["full_disk"]);
     assert!(is_on().await);

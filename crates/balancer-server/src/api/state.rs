@@ -34,6 +34,9 @@ pub(crate) fn state(
     }
     if is_wanted("anomaly_detector") {
         state["AnomalyDetectorState"] = detector_state(&controls.healing_in(executor), detected);
+        if !executor.no_healing.is_empty() {
+            state["AnomalyDetectorState"]["disabledByRequest"] = json!(executor.no_healing);
+        }
     }
     state
 }

@@ -135,7 +135,9 @@ impl Direct {
 
     /// Prints what moves, and all tasks.
     pub fn status(&self) -> Result<(), Failure> {
-        moved(&self.state()?).print();
+        let state = self.state()?;
+        moved(&state).print();
+        state.no_healing.iter().for_each(|it| super::remote::print_no_healing(it));
         let mut rows = vec![["task", "status", "request"].map(str::to_owned)];
         for task in self.tasks(Vec::new())? {
             let status = match &task.status {

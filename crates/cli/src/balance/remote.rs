@@ -157,6 +157,8 @@ impl Remote {
             });
         }
         moved(&state["ExecutorState"]).print();
+        let disabled = state["AnomalyDetectorState"]["disabledByRequest"].as_array();
+        disabled.into_iter().flatten().filter_map(Value::as_str).for_each(print_no_healing);
         problems(&state["AnomalyDetectorState"]).iter().for_each(|it| outln!("{it}"));
         let tasks = self.send(false, "user_tasks?json=true")?.body;
         let text = |it: &Value| it.as_str().unwrap_or_default().to_owned();
@@ -186,6 +188,11 @@ impl Remote {
             std::thread::sleep(POLL_INTERVAL);
         }
     }
+}
+
+/// That switch overrides the balancer's file, and is easy to forget.
+pub(super) fn print_no_healing(kind: &str) {
+    outln!("self-healing is off for {kind}, until POST admin?enable_self_healing_for={kind}");
 }
 
 /// The notes of a plan. Cruise Control has none.
