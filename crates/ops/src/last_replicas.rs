@@ -3,20 +3,12 @@
 
 use crate::what_if::TopicPartition;
 use quorate_base::{NodeId, Uuid};
-use quorate_controller::cluster_view::has_directory_online;
 use quorate_metadata::{Image, Partition};
 
-fn last_replicas(
-    image: &Image,
-    broker: NodeId,
-) -> impl Iterator<Item = (TopicPartition, &Partition)> {
-    image.topics.on_broker(broker).filter_map(move |(topic, index)| {
+fn replicas(image: &Image, broker: NodeId) -> impl Iterator<Item = (TopicPartition, &Partition)> {
+    image.topics.on_broker(broker).filter_map(|(topic, index)| {
         let (topic, it) = image.topics.by_id(topic).zip(image.topics.partition(topic, index))?;
-        let is_last = match (it.isr(), it.elr()) {
-            ([], []) => it.last_known_elr() == [broker],
-            (isr, elr) => isr.iter().chain(elr).all(|id| *id == broker),
-        };
-        is_last.then(|| (TopicPartition { topic: topic.name.to_string(), partition: index }, it))
+        Some((TopicPartition { topic: topic.name.to_string(), partition: index }, it))
     })
 }
 
@@ -47,45 +39,50 @@ pub fn lost_partition(
         };
         !id.is_reserved() && !next.iter().any(may_be_it)
     };
-    let mut all = last_replicas(image, broker);
+    let mut all = replicas(image, broker).filter(|(_, it)| match (it.isr(), it.elr()) {
+        ([], []) => it.last_known_elr() == [broker],
+        (isr, elr) => isr.iter().chain(elr).all(|id| *id == broker),
+    });
     all.find(|(_, it)| it.directory_on(broker).is_some_and(is_dropped)).map(|(name, _)| name)
 }
 
-/// Why this broker must not start yet: it would erase replicas on running brokers. `has` says whether its disks have a partition.
-///
-/// Replicas on stopped brokers only get a warning. No election can choose them, and their brokers may wait for this one.
-pub fn check_start(
+/// Why a broker must not start yet: it lacks partitions that it could come to lead.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Hold {
+    /// The quorum has not noticed its stop. After a power cut, the others leave the ISR before it does.
+    UntilFenced,
+    /// This other broker may have all records of that partition.
+    UntilReturn(NodeId, TopicPartition),
+    /// No other replica of these partitions is known to be complete.
+    UntilElection(Vec<TopicPartition>),
+}
+
+/// What a broker has to wait for. `lacks` says whether its replica of a partition is gone, with the directory that held it.
+pub fn hold(
     image: &Image,
     broker: NodeId,
-    has: impl Fn(&TopicPartition) -> bool,
-) -> Result<Option<String>, String> {
-    let missing =
-        last_replicas(image, broker).filter(|(name, it)| it.replicas().len() > 1 && !has(name));
-    let (electable, others): (Vec<_>, Vec<_>) = missing.partition(|(_, it)| {
-        let runs = |id| image.cluster.broker(id).is_some_and(|it| it.is_active());
-        it.replicas()
-            .iter()
-            .any(|id| *id != broker && runs(*id) && has_directory_online(image, it, *id))
-    });
-    let lacks = |count, example| {
-        format!(
-            "log.dirs lacks the last complete replica of {count} partition(s), such as {example}"
-        )
-    };
-    if let Some((example @ TopicPartition { topic, partition }, _)) = electable.first() {
-        return Err(format!(
-            "{}. The broker would lead with empty logs, and the other replicas would delete their records. Put its disk back. If that is \
-             lost for good, elect another replica for each, which may lack the last records: kafka-leader-election.sh --election-type \
-             unclean --topic {topic} --partition {partition}. `quorate explain partitions` lists those that wait for broker {broker}",
-            lacks(electable.len(), example)
-        ));
+    lacks: impl Fn(&TopicPartition, Uuid) -> bool,
+) -> Option<Hold> {
+    let is_fenced = image.cluster.broker(broker).is_none_or(|it| it.fenced);
+    let mut to_elect = Vec::new();
+    for (name, it) in replicas(image, broker).filter(|(_, it)| it.replicas().len() > 1) {
+        let complete = || it.isr().iter().chain(it.elr());
+        let may_lead = match it.leader() {
+            Some(_) => it.isr().contains(&broker),
+            None => complete().chain(it.last_known_elr()).any(|id| *id == broker),
+        };
+        let directory =
+            it.directory_on(broker).filter(|it| !it.is_reserved() || *it == Uuid::DIR_LOST);
+        if !may_lead || !directory.is_some_and(|it| lacks(&name, it)) {
+            continue;
+        }
+        match complete().find(|id| **id != broker) {
+            _ if !is_fenced => return Some(Hold::UntilFenced),
+            Some(other) => return Some(Hold::UntilReturn(*other, name)),
+            None => to_elect.push(name),
+        }
     }
-    Ok(others.first().map(|(example, _)| {
-        format!(
-            "{}. The other replicas are offline, and will delete their records when they return. Copy their folders first",
-            lacks(others.len(), example)
-        )
-    }))
+    (!to_elect.is_empty()).then_some(Hold::UntilElection(to_elect))
 }
 
 #[cfg(test)]
@@ -111,6 +108,7 @@ mod tests {
             partition_id: 0,
             replicas: vec![1, 2],
             isr: isr.to_vec(),
+            leader: if isr.contains(&running) { running } else { -1 },
             eligible_leader_replicas: Some(elr.to_vec()),
             directories: vec![DISK, Uuid::DIR_UNASSIGNED],
             ..Default::default()
@@ -133,19 +131,20 @@ mod tests {
     }
 
     #[test]
-    fn empty_broker_waits_only_if_it_would_erase_a_running_replica() {
-        let check =
-            |isr, elr, running, has| check_start(&cluster(isr, elr, running), NodeId(1), |_| has);
-        assert!(check(&[1], &[], 2, false).unwrap_err().contains("--topic a --partition 0"));
-        assert!(check(&[], &[1], 2, false).is_err());
-        assert!(check(&[1], &[], 3, false).unwrap().is_some());
-        for result in [
-            check(&[1], &[], 2, true),
-            check(&[], &[1, 2], 2, false),
-            check(&[], &[], 2, false),
-            check(&[2], &[], 2, false),
+    fn empty_broker_waits_while_it_could_lead() {
+        let name = TopicPartition { topic: "a".to_owned(), partition: 0 };
+        let election = Some(Hold::UntilElection(vec![name.clone()]));
+        for (isr, elr, running, expected) in [
+            (&[1, 2][..], &[][..], 1, Some(Hold::UntilFenced)),
+            (&[1], &[], 2, election.clone()),
+            (&[], &[1], 3, election),
+            (&[], &[1, 2], 3, Some(Hold::UntilReturn(NodeId(2), name))),
+            (&[2], &[1], 2, None),
+            (&[], &[2], 3, None),
         ] {
-            assert_eq!(result, Ok(None));
+            let image = cluster(isr, elr, running);
+            assert_eq!(hold(&image, NodeId(1), |_, _| true), expected, "{isr:?} {elr:?}");
+            assert_eq!(hold(&image, NodeId(1), |_, directory| directory != DISK), None);
         }
     }
 }

@@ -205,7 +205,8 @@ impl Explanation {
         if self.replicas.len() > 1 && !complete.is_empty() {
             let warning = format!(
                 "start a broker only with its data. With an empty disk it may lead, and the other replicas then delete their records. \
-                 Force an election only if the data of {} is lost for good, and stop brokers with new disks first",
+                 Force an election only if the data of {} is lost for good, and first stop brokers with new disks or shorter \
+                 replicas: it takes the first one that runs",
                 joined(&complete, " and ")
             );
             lines.push(("warning", warning));

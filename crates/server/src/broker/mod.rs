@@ -1,5 +1,6 @@
 //! A combined node: the controller supervises Kafka's broker. No failure of the broker stops the controller.
 
+mod new_disk;
 mod process;
 
 pub use process::{BROKER_PROPERTIES, become_broker, is_program};
@@ -12,11 +13,8 @@ use nix::sys::signal::{Signal, kill, killpg};
 use process::BrokerFiles;
 use quorate_base::Incident;
 use quorate_config::combined::{CombinedNode, NEEDS_DYNAMIC_QUORUM};
-use quorate_ops::last_replicas::check_start;
-use quorate_ops::what_if::TopicPartition;
 use quorate_storage::{LOCK, META_PROPERTIES, lock_holder};
 use std::io;
-use std::path::PathBuf;
 use std::process::Child;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -252,14 +250,8 @@ impl Supervisor {
             check(&self.node)?.inspect(|warning| tracing::warn!("{warning}"));
         }
         let image = self.published.borrow().image.clone();
-        let has = |partition: &TopicPartition| {
-            // Kafka creates no replica again while its directory has failed.
-            let may_have =
-                |dir: &PathBuf| dir.join(partition.to_string()).try_exists().unwrap_or(true);
-            self.node.broker_dirs.iter().any(may_have)
-        };
-        check_start(&image, self.node.broker_id, has)?
-            .inspect(|warning| tracing::warn!("{warning}"));
+        let node = &self.node;
+        new_disk::check(&image, node.broker_id, &node.broker_dirs, &node.controller_dir)?;
         self.is(Order::Run).then(|| self.files.start(&self.node)).transpose()
     }
 
@@ -293,7 +285,7 @@ impl Supervisor {
         }
         if let Ok(false) = dir.join(META_PROPERTIES).try_exists() {
             return Err(format!(
-                "{} is not formatted. Mount its disk, or, if the disk is new, start the other brokers and then run: quorate storage format --config {} \
+                "{} is not formatted. Mount its disk, or, if the disk is new: quorate storage format --config {} \
                  --cluster-id {} --no-initial-controllers --ignore-formatted",
                 dir.display(),
                 self.node.broker.file(),
