@@ -52,9 +52,11 @@ impl Controls {
     /// The self-healing that applies: without the problems that an administrator has disabled.
     pub(crate) fn healing_in(&self, state: &ExecutorState) -> Healing {
         let mut healing = self.healing.clone();
-        healing.delays.retain(|kind, _| {
-            !self.no_healing.contains(kind) && !state.no_healing.iter().any(|it| it == kind.name())
-        });
+        healing.delays.retain(|kind, _| !self.is_disabled(*kind, state));
         healing
+    }
+
+    pub(crate) fn is_disabled(&self, kind: Kind, state: &ExecutorState) -> bool {
+        self.no_healing.contains(&kind) || state.no_healing.iter().any(|it| it == kind.name())
     }
 }

@@ -444,9 +444,10 @@ async fn disabled_healing_is_stored_and_also_works_without_brokers() {
 
     let down = quorate_operations::Refused::Unavailable { why: "no broker".to_owned() };
     fixture.operations.change(|it| it.refusal = Some(down));
-    assert!(send(disable).await.contains("was not stored"));
+    assert!(send(disable).await.contains("may or may not be stored"));
     fixture.operations.change(|it| it.refusal = None);
     assert!(!is_on().await);
+    assert!(send("GET state?json=true").await.contains("disabledByRequest"));
     send(enable).await;
     assert!(is_on().await);
 }

@@ -110,7 +110,7 @@ async fn switch_healing(
         Ok(ClientResponse::State(state)) => Ok(state),
         Err(Refused::Unavailable { why }) => Err(Refused::Unavailable {
             why: format!(
-                "The change was not stored, so repeat it later. What it disables is off only in this balancer, and only until its \
+                "The change may or may not be stored, so repeat it later. What it disables is off at least in this balancer, until its \
                  restart. The cause: {why}"
             ),
         }),

@@ -34,8 +34,10 @@ pub(crate) fn state(
     }
     if is_wanted("anomaly_detector") {
         state["AnomalyDetectorState"] = detector_state(&controls.healing_in(executor), detected);
-        if !executor.no_healing.is_empty() {
-            state["AnomalyDetectorState"]["disabledByRequest"] = json!(executor.no_healing);
+        let disabled = Kind::ALL.into_iter().filter(|it| controls.is_disabled(*it, executor));
+        let disabled = Vec::from_iter(disabled.map(Kind::name));
+        if !disabled.is_empty() {
+            state["AnomalyDetectorState"]["disabledByRequest"] = json!(disabled);
         }
     }
     state
