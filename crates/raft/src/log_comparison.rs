@@ -75,7 +75,11 @@ impl Raft {
     pub(crate) fn may_have_right_log(&self, now: Time, id: NodeId, log: OffsetAndEpoch) -> bool {
         let refused = self.refused_logs.get(&id).is_some_and(|until| now < *until);
         let recovered = log.epoch.saturating_sub(self.log.last_epoch()) >= RECOVERY_EPOCH_GAP;
+        // Each restore of one backup has the same offset, with a later epoch.
+        let is_restored_again =
+            (RESTORE_OFFSET_MARGIN..self.committed_floor()).contains(&log.offset);
         !refused
+            && !is_restored_again
             && (!self.refuses_as_backup(log) || mutated!(self, ElectsRestoredLog))
             && (recovered || !self.is_left_behind_by_recovery())
     }

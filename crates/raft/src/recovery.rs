@@ -38,7 +38,9 @@ use crate::peers::{Outstanding, Purpose};
 use crate::raft::{Cx, Raft};
 use crate::role::RoleState;
 use crate::{Action, LogLevel, PeerAddress, PeerResponse, RpcFailure};
-use quorate_base::{Epoch, NodeId, OffsetAndEpoch, RESTORE_OFFSET_MARGIN, ReplicaKey, Time};
+use quorate_base::{
+    Epoch, NodeId, OffsetAndEpoch, RECOVERY_EPOCH_GAP, RESTORE_OFFSET_MARGIN, ReplicaKey, Time,
+};
 use quorate_protocol::ErrorCode;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -259,7 +261,10 @@ impl Raft {
         let longest = *ends.iter().max()?;
         // A restored backup only looks longer than a log from before it.
         let is_before_restore = |end: &OffsetAndEpoch| {
-            end.offset > 0 && longest.offset - end.offset >= RESTORE_OFFSET_MARGIN / 2
+            let is_restored_again = (RESTORE_OFFSET_MARGIN..end.offset).contains(&longest.offset)
+                && longest.epoch - end.epoch >= RECOVERY_EPOCH_GAP;
+            is_restored_again
+                || end.offset > 0 && longest.offset - end.offset >= RESTORE_OFFSET_MARGIN / 2
         };
         (!ends.iter().any(is_before_restore)).then_some(longest)
     }

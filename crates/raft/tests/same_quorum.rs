@@ -443,3 +443,26 @@ fn new_disk_elects_no_backup_next_to_an_earlier_log() {
         assert_eq!(one.vote(Ask { log: backup, ..pre_vote(3, 5) }).0.vote_granted, is_granted);
     }
 }
+
+#[test]
+fn restored_quorum_does_not_elect_its_backup_again() {
+    let (start, later) = (quorate_base::RESTORE_OFFSET_MARGIN + 5, 50_000);
+    let end = at(start + 10, 4);
+    for (offset, is_granted) in [(start, false), (end.offset, true)] {
+        let log = LogSummary { start, end, epoch_starts: vec![(4, start)] };
+        let intact = Setup {
+            log,
+            snapshots: vec![at(start, 3)],
+            committed: Some(end),
+            state: Some(epoch(4)),
+            ..Setup::default()
+        };
+        let log = LogSummary { start: 0, end: at(0, 0), epoch_starts: Vec::new() };
+        for setup in [intact, Setup { log, state: None, ..Setup::default() }] {
+            let (mut one, _) = setup.start();
+            one.vote(Ask { log: end, ..pre_vote(2, later) });
+            let (response, _) = one.vote(Ask { log: at(offset, later), ..pre_vote(3, later) });
+            assert_eq!(response.vote_granted, is_granted);
+        }
+    }
+}
