@@ -160,7 +160,8 @@ impl Members {
         })
     }
 
-    fn acts_for_cluster(&self, principal: &Principal, address: IpAddr) -> bool {
+    /// Whether a user has logged in, and has that permission by name.
+    pub fn acts_for_cluster(&self, principal: &Principal, address: IpAddr) -> bool {
         let Some((config, published)) = &self.rights else { return false };
         let acls = &published.borrow().image.acls;
         let (operation, resource) = (Operation::ClusterAction, Resource::Cluster);

@@ -49,7 +49,8 @@ impl Rounds {
         let Holder { trust, address } = members.holder(from, principal);
         let may_replicate = || principal.is_some_and(|it| members.may_replicate(it, from));
         let (client, trust) = match client_id.and_then(|it| members.claimed_voter(it)) {
-            _ if trust == Trust::Quorum && may_replicate() => return None,
+            _ if principal.is_some_and(|it| members.acts_for_cluster(it, from)) => return None,
+            Some(_) if trust == Trust::Quorum && may_replicate() => return None,
             // Behind NAT or a proxy, nothing else shows a voter. A false claim delays only such voters.
             Some(id) if may_replicate() => {
                 (Client::Principal(format!("voter {id}")), Trust::Quorum)
@@ -211,6 +212,15 @@ mod tests {
             let longest = longest_wait(queue, flood(&rounds, addresses), 5000).await;
             assert!(longest <= 4 * PER_ROUND, "it waited for {longest} requests");
         }
+    }
+
+    #[test]
+    fn other_clients_on_the_machine_of_a_voter_wait() {
+        let (at, user) = (IpAddr::from([10, 0, 0, 2]), Principal::anonymous());
+        let members = Members::fixed([(quorate_base::NodeId(2), [at].into())].into());
+        let waits =
+            |id| Arc::new(Rounds::default()).queue(&members, at, Some(&user), Some(id)).is_some();
+        assert_eq!(["quorate-2", "admin"].map(waits), [false, true]);
     }
 
     #[tokio::test]
