@@ -176,6 +176,11 @@ impl Options {
         if p.chance(1, 5) && second.may_follow(first) {
             self.mistakes.push(second);
         }
+        self.keeps_voter_empty = self.seed % 8 == 3
+            && matches!(
+                self.mistakes[..],
+                [Mistake::FormatsAlone | Mistake::ListsAlone | Mistake::RestoresOneVoter]
+            );
         self.voters = voters;
         self.voter_count = *pick(p, &[3, 3, 3, 5]);
         self.observer_count = self.observer_count.max(1);

@@ -25,6 +25,8 @@ pub struct Options {
     pub mistakes: Vec<Mistake>,
     /// The quorum has to work before the mistake is repaired.
     pub is_repaired_late: bool,
+    /// One voter gets no record from its quorum until the faults end.
+    pub keeps_voter_empty: bool,
     /// A bug put in on purpose.
     pub mutant: Option<Mutant>,
     /// How the quorum knows its voters.
@@ -120,6 +122,7 @@ impl Options {
             seed,
             mistakes: Vec::new(),
             is_repaired_late: false,
+            keeps_voter_empty: false,
             mutant: None,
             voters,
             voter_count,

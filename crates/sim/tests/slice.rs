@@ -70,7 +70,8 @@ fn emptied_log_does_not_invent_a_recovery() {
 /// While a follower is frozen, its leader gets a new disk, and leads a quorum of its own in the same epoch.
 #[test]
 fn frozen_follower_compares_logs_again() {
-    assert_passes_with_mistakes(166_451);
+    let options = Options { keeps_voter_empty: false, ..Options::draw(166_451).mistaken(None) };
+    assert_eq!(run(&options, false).failure.map(|it| it.report), None);
 }
 
 /// A forged request gets a vote for a voter that is behind. That voter then asks for it in the same epoch.

@@ -1,16 +1,11 @@
 //! In some runs, one voter takes part in the elections of a new quorum, but gets no record from it until the faults end.
 
-use super::Mistake;
 use crate::world::World;
 use quorate_base::NodeId;
 
 impl World {
     fn is_kept_empty(&self, id: NodeId) -> bool {
-        use Mistake::{FormatsAlone, ListsAlone, RestoresOneVoter};
-        matches!(self.options.mistakes[..], [FormatsAlone | ListsAlone | RestoresOneVoter])
-            && self.options.seed % 8 == 3
-            && id == NodeId(self.options.voter_count)
-            && !self.healed
+        self.options.keeps_voter_empty && id == NodeId(self.options.voter_count) && !self.healed
     }
 
     /// Whether this is that voter, and it knows that its quorum is new.
