@@ -46,10 +46,12 @@ impl Rounds {
         principal: Option<&Principal>,
         client_id: Option<&str>,
     ) -> Option<Queue> {
+        if principal.is_some_and(|it| members.acts_for_cluster(it, from)) {
+            return None;
+        }
         let Holder { trust, address } = members.holder(from, principal);
         let may_replicate = || principal.is_some_and(|it| members.may_replicate(it, from));
         let (client, trust) = match client_id.and_then(|it| members.claimed_voter(it)) {
-            _ if principal.is_some_and(|it| members.acts_for_cluster(it, from)) => return None,
             Some(_) if trust == Trust::Quorum && may_replicate() => return None,
             // Behind NAT or a proxy, nothing else shows a voter. A false claim delays only such voters.
             Some(id) if may_replicate() => {
