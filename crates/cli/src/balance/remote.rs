@@ -151,10 +151,7 @@ impl Remote {
     pub fn status(&self) -> Result<(), Failure> {
         let state = self.send(false, "state?json=true&substates=executor,anomaly_detector")?.body;
         if let Some(why) = state["message"].as_str() {
-            return Err(Failure {
-                message: format!("the balancer's state is not current. {why}"),
-                exit_code: 1,
-            });
+            return Err(Failure::failed(format!("the balancer's state is not current. {why}")));
         }
         moved(&state["ExecutorState"]).print();
         let disabled = state["AnomalyDetectorState"]["disabledByRequest"].as_array();
