@@ -19,7 +19,7 @@ const CLIENT_METRICS: i8 = 16;
 const GROUP: i8 = 32;
 
 /// Numbers at limits and in unusual forms, lists, patterns and names.
-const VALUES: [&str; 72] = [
+const VALUES: [&str; 77] = [
     "",
     " ",
     "0",
@@ -74,6 +74,11 @@ const VALUES: [&str; 72] = [
     "client_id=",
     "client_id=[z-a]",
     "client_id=(",
+    r"client_id=[]",
+    r"client_id=\y",
+    r"client_id=(?P<n>a)",
+    r"client_id=\p{Alpha}+",
+    r"client_id=\Q*(\E",
     "client_id=a{2,1}",
     "client_id=\\",
     "client_id=a,client_id=b",

@@ -2,6 +2,7 @@
 
 use crate::ControllerConfig;
 use crate::decide::effective_configs::{node_setting, topic_fallback};
+use crate::decide::java_pattern::may_compile;
 use crate::decide::refusal::ApiError;
 use crate::{TOPIC_SETTINGS_WITHOUT_ZOOKEEPER, topic_names};
 use quorate_config::table::{self, CLIENT_METRICS, GROUP, TOPIC, find_in};
@@ -9,7 +10,6 @@ use quorate_config::{Setting, parts, trimmed};
 use quorate_metadata::{ConfigResource, ConfigResourceKind, Image, Str};
 use quorate_protocol::ErrorCode;
 use std::collections::BTreeMap;
-use std::iter;
 
 type Values = BTreeMap<Str, Str>;
 
@@ -301,91 +301,16 @@ fn check_client_metrics(values: &Values) -> Result<(), ApiError> {
     others.try_for_each(|(name, value)| check_value(CLIENT_METRICS, name, value))?;
     for pattern in values.get("match").into_iter().flat_map(|it| parts(it)) {
         let valid = pattern.split_once('=').is_some_and(|(selector, expression)| {
-            SELECTORS.contains(&trimmed(selector)) && may_be_expression(expression)
+            SELECTORS.contains(&trimmed(selector))
+                && !expression.is_empty()
+                && !expression.contains('=')
+                && may_compile(expression)
         });
         if !valid {
             return invalid_config(format!("Illegal client matching pattern: {pattern}"));
         }
     }
     Ok(())
-}
-
-/// Brokers read the right side as a Java regular expression, and only they can check it fully. This finds the usual
-/// mistakes: unbalanced brackets, nothing to repeat (`*` for "all clients"), ranges that end before they start, and a second `=`.
-fn may_be_expression(text: &str) -> bool {
-    #[derive(Clone, Copy, PartialEq)]
-    enum Last {
-        /// Nothing that can be repeated.
-        Start,
-        Item,
-        /// `*`, `+`, `?` or `{..}`. A `?` or `+` may follow.
-        Repetition,
-    }
-    let (mut groups, mut in_class, mut last) = (0_i32, false, Last::Start);
-    // The character before this one in `[..]`, if it can start a range.
-    let mut from = None;
-    let mut rest = text.chars().peekable();
-    while let Some(c) = rest.next() {
-        last = match (c, last) {
-            ('=', _) => return false,
-            ('\\', _) if rest.next().is_none() => return false,
-            ('\\', _) => {
-                from = None;
-                Last::Item
-            }
-            (']', _) if in_class => {
-                in_class = false;
-                Last::Item
-            }
-            ('-', _) if in_class && from.is_some() => {
-                let to = rest.next_if(|it| !matches!(it, ']' | '[' | '\\'));
-                if to.is_some_and(|to| from > Some(to)) {
-                    return false;
-                }
-                from = None;
-                last
-            }
-            _ if in_class => {
-                from = Some(c);
-                last
-            }
-            ('[', _) => {
-                (in_class, from) = (true, None);
-                last
-            }
-            ('(', _) => {
-                groups += 1;
-                // `(?:` and the like.
-                rest.next_if_eq(&'?');
-                Last::Start
-            }
-            (')', _) if groups == 0 => return false,
-            (')', _) => {
-                groups -= 1;
-                Last::Item
-            }
-            ('|', _) => Last::Start,
-            ('*' | '+' | '?' | '{', Last::Start) => return false,
-            ('{', Last::Repetition) => return false,
-            ('{', Last::Item) => {
-                let range: String = iter::from_fn(|| rest.next_if(|it| *it != '}')).collect();
-                if rest.next().is_none() {
-                    return false;
-                }
-                let (from, to) = range.split_once(',').unwrap_or((&range, &range));
-                if from.parse::<u32>().is_err() || !(to.is_empty() || to.parse::<u32>().is_ok()) {
-                    return false;
-                }
-                Last::Repetition
-            }
-            ('*' | '+' | '?', Last::Item) => Last::Repetition,
-            ('*', Last::Repetition) => return false,
-            // Lazy or possessive.
-            ('+' | '?', Last::Repetition) => Last::Start,
-            _ => Last::Item,
-        };
-    }
-    !text.is_empty() && groups == 0 && !in_class
 }
 
 #[cfg(test)]

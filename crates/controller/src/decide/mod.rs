@@ -19,6 +19,7 @@ pub mod effective_configs;
 pub mod elections;
 pub mod features;
 pub mod isr;
+mod java_pattern;
 mod names;
 pub mod partitions;
 pub mod producers;
