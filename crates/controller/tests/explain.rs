@@ -552,3 +552,16 @@ fn recovery_explains_only_what_it_changes() {
     let causes = [past.leader, past.isr].map(|it| it.expect("it is known").cause.to_string());
     assert_eq!(causes, ["broker 1 was fenced", "the quorum was recovered"]);
 }
+
+#[test]
+fn running_replica_that_does_not_lead_may_be_empty() {
+    let mut told = Told::new(plain(), Scope::Topic("foo".into()));
+    let topic_id = told.desk.image.topics.by_name("foo").expect("it exists").id;
+    let change = PartitionChangeRecord { topic_id, partition_id: 0, ..Default::default() };
+    told.apply(PartitionChangeRecord { leader: -1, isr: Some(vec![3]), ..change });
+    told.chronicle.pause();
+    let topic = told.chronicle.image().topics.by_name("foo").expect("it exists");
+    let explained = explain(&told.chronicle, &ControllerConfig::default(), topic, 0);
+    let text = format!("{:?}", explained.expect("it exists").lines());
+    assert!(text.contains("broker 3 may have a new disk") && !text.contains("no single"), "{text}");
+}

@@ -195,11 +195,23 @@ impl Explanation {
 
     fn recovery_lines(&self) -> Vec<(&'static str, String)> {
         let mut lines = Vec::new();
-        let comebacks = match self.comebacks.as_slice() {
-            [] => "no single broker brings it back".to_owned(),
-            some => format!("when it returns: {}", joined(some, ", or ")),
+        // The fencing has left it as the last one in sync, and it has returned without the partition's directory.
+        let idle = self.forced.filter(|it| self.partition.isr().contains(it));
+        let comebacks = match (self.comebacks.as_slice(), idle) {
+            ([], Some(id)) => {
+                format!("with the next election: broker {id} runs, and counts as in sync")
+            }
+            ([], None) => "no single broker brings it back".to_owned(),
+            (some, _) => format!("when it returns: {}", joined(some, ", or ")),
         };
         lines.push(("comes back", comebacks));
+        if let Some(id) = idle.filter(|_| self.replicas.len() > 1) {
+            let warning = format!(
+                "broker {id} may have a new disk. Its restart or an election would make it the leader, and the other replicas would \
+                 delete the records that it lacks. If its data is lost, stop it, and only then force an election"
+            );
+            lines.push(("warning", warning));
+        }
         let complete = self.comebacks.iter().filter(|it| !it.unclean).map(|it| it.broker);
         let complete = Vec::from_iter(complete);
         if self.replicas.len() > 1 && !complete.is_empty() {
