@@ -498,7 +498,8 @@ impl AsFollower<'_> {
         } else if point >= self.log.end().offset {
             let end = self.log.end();
             return Err(format!(
-                "it names {remote} as the point where the logs diverge, and this log ends at {end}"
+                "it names {remote} as the point where the logs diverge, and this log ends at {end}. If only this node was restored or \
+                 recovered, and the leader is right, run `quorate quorum replace-controller` on this node"
             ));
         }
         if self.log.round_down_to_batch(point) != point {
