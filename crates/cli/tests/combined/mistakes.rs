@@ -291,3 +291,30 @@ fn broker_that_ends_with_the_last_copy_is_not_started_again() {
     node.await_text("log", "the broker has created partition late-0");
     assert_eq!(node.read("starts").lines().count(), 1);
 }
+
+#[test]
+fn broker_without_its_last_replica_waits_for_the_operator() {
+    let node = Combined::formatted();
+    node.configure("broker.session.timeout.ms=600000");
+    node.run(|| {
+        // No directory of the node has this id.
+        let brokers = [2, 1].map(|id| {
+            let uuid = Uuid::from_u128(1_000 + id as u128);
+            let mut broker =
+                SimulatedBroker::register(&node.address, CLUSTER, id, uuid, uuid).unwrap();
+            assert!(!broker.heartbeat().unwrap().is_fenced);
+            broker
+        });
+        let topic = NewTopic::assigned("orders", vec![vec![1, 2]]);
+        Admin::connect(&node.address).unwrap().create_topic(topic).unwrap();
+        for mut broker in brokers {
+            assert!(broker.want_fence().unwrap().is_fenced);
+        }
+    });
+    let _server = node.start();
+    node.await_text("log", "elect other replicas for these 1 partition(s)");
+    node.await_text("data-controller/quorate.elections.json", "orders");
+    assert_eq!(node.read("starts"), "");
+    node.shell("touch data-controller/quorate.accept-loss");
+    node.await_broker(0);
+}

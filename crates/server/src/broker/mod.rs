@@ -238,7 +238,9 @@ impl Supervisor {
         if let Some((why, _)) = failure.as_ref().filter(|(_, at)| at.elapsed() < CHECK_AGAIN) {
             return Err(why.clone());
         }
-        if self.views.borrow().as_ref().is_none_or(|it| !has_log_of_leader(it)) {
+        // The check for a new disk needs the current replicas.
+        let has_image = self.published.borrow().has_caught_up;
+        if !has_image || self.views.borrow().as_ref().is_none_or(|it| !has_log_of_leader(it)) {
             return Err(NO_LEADER.to_owned());
         }
         self.check_and_start().inspect_err(|why| *failure = Some((why.clone(), Instant::now())))
