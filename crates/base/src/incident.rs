@@ -31,7 +31,7 @@ pub enum Incident {
     ControllersDenied,
     /// Partitions got a leader that may lack acknowledged records.
     UncleanElection,
-    /// A broker cannot register, or could not register again.
+    /// A broker cannot register, or could not register again. Or the broker of a combined node does not run.
     BrokerRejected,
     /// A dynamic setting names a key or trust store that this controller does not use.
     StoreIgnored,
@@ -85,7 +85,7 @@ impl Incident {
                 ("controllers_denied", "The authorizer denies the controllers")
             }
             Incident::UncleanElection => ("unclean_election", "Records may be lost"),
-            Incident::BrokerRejected => ("broker_rejected", "A broker cannot register"),
+            Incident::BrokerRejected => ("broker_rejected", "A broker cannot start or register"),
             Incident::CertificateExpires => {
                 ("certificate_expires", "A certificate or credential expires")
             }

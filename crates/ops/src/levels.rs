@@ -146,7 +146,9 @@ impl Levels {
     pub fn advice(&self) -> String {
         let all = Feature::ALL.map(|feature| (feature, self.level(feature)));
         let oldest = oldest_release(all);
-        let mut text = format!("Brokers of Kafka {oldest} and newer can join this cluster.");
+        let mut text = format!(
+            "Brokers of Kafka {oldest} and newer can join a new cluster with these levels. An existing cluster keeps its own."
+        );
         if self.metadata_version < MetadataVersion::LATEST_PRODUCTION {
             text += &format!(
                 " When all brokers and controllers run a newer release, raise the levels once, for example: {}\n\

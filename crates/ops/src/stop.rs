@@ -124,7 +124,10 @@ pub fn may_stop(
     if stop.is_observer {
         return may_stop_observer(observed, id);
     }
-    let broker = other_half(id, |it| observed.replica(it).is_some()).unwrap_or_default();
+    // The caller judges the broker of a node that is known to be combined.
+    let is_known = crate::stop_node::own_brokers(observed, &observed.reports).contains_key(&id);
+    let broker =
+        other_half(id, |it| !is_known && observed.replica(it).is_some()).unwrap_or_default();
     let (count, needed) = (stop.voters, stop.majority);
     if let Some(why) = &stop.other_lists {
         return Err(format!(

@@ -30,7 +30,7 @@ use std::time::{Duration, Instant};
 
 /// Prints the answer, and ends with 3 if it is no.
 pub fn safe_to_stop(args: &Parsed) -> Result<(), Failure> {
-    let id = word_id(args)?;
+    let (id, accept_outage) = (word_id(args)?, args.has("accept-outage"));
     let next_configs = args.values("config").map(NextStart::read).collect::<Result<Vec<_>, _>>()?;
     let doubts = String::from_iter(next_configs.iter().filter_map(|it| it.doubt(id)));
     let quorum = quorum_of(args)?;
@@ -42,7 +42,7 @@ pub fn safe_to_stop(args: &Parsed) -> Result<(), Failure> {
         let verdict = next_configs
             .iter()
             .try_for_each(|it| it.check(&observed, id))
-            .and_then(|()| may_stop(&observed, id, args.has("accept-outage")))
+            .and_then(|()| may_stop(&observed, id, accept_outage))
             .and_then(|text| {
                 next_configs
                     .iter()
@@ -52,8 +52,8 @@ pub fn safe_to_stop(args: &Parsed) -> Result<(), Failure> {
                     true => questions::check_stop_after_trial(&observed, quorum.options(), id)?,
                     false => questions::check_stop(&observed, quorum.options(), id)?,
                 }
-                let mut text = text
-                    + &beyond_vote(&quorum, &observed, &mut live, id, args.has("accept-outage"))?;
+                let mut text =
+                    text + &beyond_vote(&quorum, &observed, &mut live, id, accept_outage)?;
                 for next in next_configs.iter().filter(|it| it.trial.get().is_some()) {
                     text.extend(next.keeps_replicas(&live)?);
                     text.extend(next.balancer_doubt(&mut live));
