@@ -123,16 +123,18 @@ pub fn quota_entity<'a>(parts: impl Iterator<Item = (&'a str, Option<&'a str>)>)
     parts.collect::<Vec<_>>().join(",")
 }
 
+/// Whether this character can move the cursor, end a line, or change the direction of the text.
+pub fn controls_terminal(it: char) -> bool {
+    it.is_control()
+        || matches!(it, '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
 /// The text with control characters escaped. A client chooses its own name in a failed login or a registration. With that name
 /// it could erase or forge lines on the operator's terminal.
 pub fn printable(text: &str) -> String {
-    let is_harmful = |it: char| {
-        it.is_control()
-            || matches!(it, '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
-    };
     let mut out = String::with_capacity(text.len());
     for it in text.chars() {
-        if is_harmful(it) { out.extend(it.escape_unicode()) } else { out.push(it) }
+        if controls_terminal(it) { out.extend(it.escape_unicode()) } else { out.push(it) }
     }
     out
 }

@@ -6,13 +6,14 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use quorate_ops::names::controls_terminal;
 
 /// A JSON string.
 pub fn text(value: &str) -> String {
     let mut escaped = String::new();
     // JSON allows the control characters from U+007F on, but a terminal obeys them.
     for it in serde_json::Value::from(value).to_string().chars() {
-        match it.is_control() {
+        match controls_terminal(it) {
             true => escaped += &format!("\\u{:04x}", u32::from(it)),
             false => escaped.push(it),
         }
@@ -224,7 +225,7 @@ mod tests {
 
     #[test]
     fn name_cannot_control_the_terminal() {
-        assert_eq!(text("\u{9b}2J"), r#""\u009b2J""#);
+        assert_eq!(text("\u{9b}2J\u{202e}"), r#""\u009b2J\u202e""#);
     }
 
     #[test]
