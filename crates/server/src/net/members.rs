@@ -116,8 +116,7 @@ impl Members {
             _ => None,
         };
         // A voter fetches without its id while it compares logs, after each start and each election.
-        let by_client_id =
-            || context.client_id.as_ref()?.strip_prefix(CLIENT_ID_PREFIX)?.parse().ok();
+        let by_client_id = || self.claimed_voter(context.client_id.as_ref()?);
         let replica = named.and_then(|id| NodeId::known(id.0).or_else(by_client_id));
         let holder = self.holder(address, Some(principal));
         let is_voter = replica.is_some_and(|id| {
