@@ -6,6 +6,7 @@ use http_body_util::{BodyExt, Empty, Limited};
 use hyper::Request;
 use hyper::client::conn::http1::handshake;
 use hyper_util::rt::TokioIo;
+use quorate_client::Yielding;
 use quorate_reconciler::{BalancerState, RebalanceRequest, Response, TaskId, TaskStatus};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -136,8 +137,9 @@ async fn send(
     let Balancer { address, fence, login } = balancer;
     let sending = async {
         let stream = TcpStream::connect(address).await.map_err(|error| error.to_string())?;
-        let stream =
-            TlsConnector::from(login.tls.clone()).connect(login.name.clone(), stream).await;
+        let stream = TlsConnector::from(login.tls.clone())
+            .connect(login.name.clone(), Yielding(stream))
+            .await;
         let stream = stream.map_err(|error| error.to_string())?;
         let (mut sender, connection) =
             handshake(TokioIo::new(stream)).await.map_err(|error| error.to_string())?;
