@@ -86,22 +86,30 @@ impl Healer {
 
     async fn look(&mut self, observation: Arc<Observation>) {
         // Only the operations know which brokers were emptied or demoted on purpose.
-        let Ok(ClientResponse::State(state)) = self.operations.ask(ClientRequest::State).await
-        else {
-            return;
-        };
+        let Some(state) = self.state().await else { return };
         let (rules, seen) = (self.rules.clone(), observation.clone());
         let is_free = state.task.is_none();
-        let healing = self.controls.borrow().healing_in(&state);
         let findings = spawn_blocking(move || find(&seen, &state, &rules)).await;
         let now = self.now();
         // This fails only when the process exits.
         self.watch.update(now, findings.unwrap_or_default());
         // The first observation after an operation may be from before its end.
-        if std::mem::replace(&mut self.was_free, is_free) && is_free {
+        if std::mem::replace(&mut self.was_free, is_free)
+            && is_free
+            && let Some(state) = self.state().await
+        {
+            // An administrator may have disabled a repair during the detection.
+            let healing = self.controls.borrow().healing_in(&state);
             self.repair(now, observation.measured, healing).await;
         }
         self.publish(now);
+    }
+
+    async fn state(&self) -> Option<ExecutorState> {
+        match self.operations.ask(ClientRequest::State).await {
+            Ok(ClientResponse::State(state)) => Some(state),
+            _ => None,
+        }
     }
 
     fn now(&self) -> Time {
