@@ -9,6 +9,28 @@ use crate::reason::{Reason, Warning};
 /// How many settings a status names.
 const NAMED_MAX: usize = 20;
 
+/// How the names of the settings begin that decide whether records are deleted. None of them can block a restart.
+const KEEP_RECORDS: [&str; 6] = [
+    "log.retention.",
+    "log.local.retention.",
+    "log.cleanup.policy",
+    "log.cleaner.delete.retention.ms",
+    "log.cleaner.min.compaction.lag.ms",
+    "unclean.leader.election.enable",
+];
+
+fn keeps_records(name: &str) -> bool {
+    KEEP_RECORDS.iter().any(|it| name.starts_with(it))
+}
+
+/// Whether the settings that keep records must stay as they are. After the deletion of one, a node uses its file. An old file may
+/// have an earlier value, or lack the replacement. The others wait too, because a mix of two specs can delete what both keep.
+fn waits_for_files(seen: &Observed) -> bool {
+    let is_removed =
+        |name: &String| keeps_records(name) && !seen.spec.dynamic_settings.contains_key(name);
+    seen.queue.settings.iter().any(is_removed) && seen.pods.values().any(|it| !it.is_current)
+}
+
 /// Stores the names of the settings before they are set, and forgets them after they are deleted.
 pub(crate) fn accept(seen: &Observed, queue: &mut Queue) {
     queue
@@ -35,7 +57,9 @@ pub(crate) fn warning(seen: &Observed) -> Option<Warning> {
 pub(crate) fn changes(seen: &Observed) -> impl Iterator<Item = Change> + '_ {
     let metadata = seen.metadata.as_ref();
     let has_broker = metadata.is_some_and(|it| it.brokers.values().any(|it| !it.is_fenced));
-    seen.queue.settings.iter().filter_map(move |name| {
+    let waits = waits_for_files(seen);
+    let due = seen.queue.settings.iter().filter(move |name| !(waits && keeps_records(name)));
+    due.filter_map(move |name| {
         let wanted = seen.spec.dynamic_settings.get(name);
         let stored = metadata?.settings.get(name);
         // A new setting waits for a broker that checks it. A stored value may be the reason why no broker starts.

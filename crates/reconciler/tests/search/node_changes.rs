@@ -72,6 +72,21 @@ fn dynamic_settings_restart_nothing() {
     );
 }
 
+#[test]
+fn retention_is_deleted_only_after_the_roll() {
+    let mut world = started(&[]);
+    let all = |names: &[&str]| names.iter().map(|it| ((*it).to_owned(), "1".to_owned())).collect();
+    world.when(|it| {
+        it.truth.spec.dynamic_settings = all(&["log.retention.ms", "min.insync.replicas"])
+    });
+    world.node(NodeId(0)).is_broken = true;
+    world.after(Reconfigure);
+    world.when(|it| it.truth.spec.dynamic_settings = all(&["log.cleanup.policy"]));
+    assert!(world.metadata().settings.keys().eq(["log.retention.ms"]));
+    assert_eq!(world.repair_node(0).restarts(), [1, 2]);
+    assert!(world.metadata().settings.keys().eq(["log.cleanup.policy"]) && world.kafka().is_ready);
+}
+
 /// A cluster with this release and its newest metadata version.
 fn at_release(release: &str, level: i16) -> World {
     let mut world = with_controllers();
