@@ -3,7 +3,9 @@
 
 use crate::what_if::TopicPartition;
 use quorate_base::{NodeId, Uuid};
+use quorate_controller::cluster_view::ClusterView;
 use quorate_metadata::{Image, Partition};
+use std::collections::{BTreeMap, BTreeSet};
 
 fn replicas(image: &Image, broker: NodeId) -> impl Iterator<Item = (TopicPartition, &Partition)> {
     image.topics.on_broker(broker).filter_map(|(topic, index)| {
@@ -49,46 +51,58 @@ pub fn lost_partition(
 /// Why a broker must not start yet: it lacks partitions that it could come to lead.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Hold {
-    /// The quorum has not noticed its stop. After a power cut, the others leave the ISR before it does.
+    /// The quorum may not have noticed which brokers have stopped. After a power cut, they leave the ISR in any order.
     UntilFenced,
-    /// This other broker may have all records of that partition.
-    UntilReturn(NodeId, TopicPartition),
+    /// These other brokers may have all records of those partitions. Other partitions may wait for other brokers.
+    UntilReturn(BTreeSet<NodeId>, Vec<TopicPartition>),
     /// No other replica of these partitions is known to be complete.
     UntilElection(Vec<TopicPartition>),
 }
 
-/// What a broker has to wait for. `lacks` says whether its replica of a partition is gone, with the directory that held it.
+/// What a broker has to wait for. `is_settled`: the sessions from before a power cut have ended. `lacks` says whether the broker's
+/// replica of a partition is gone, with the directory that held it.
 pub fn hold(
-    image: &Image,
+    view: &ClusterView<'_>,
     broker: NodeId,
+    is_settled: bool,
     lacks: impl Fn(&TopicPartition, Uuid) -> bool,
 ) -> Option<Hold> {
+    let image = view.image();
     let is_fenced = image.cluster.broker(broker).is_none_or(|it| it.fenced);
-    let mut to_elect = Vec::new();
+    let mut by_others = BTreeMap::<BTreeSet<NodeId>, Vec<_>>::new();
     for (name, it) in replicas(image, broker).filter(|(_, it)| it.replicas().len() > 1) {
         let complete = || it.isr().iter().chain(it.elr());
-        let may_lead = match it.leader() {
+        let is_next = match it.leader() {
             Some(_) => it.isr().contains(&broker),
             None => complete().chain(it.last_known_elr()).any(|id| *id == broker),
         };
+        let topic = image.topics.by_name(&name.topic);
+        let takes_any = topic.is_some_and(|it| view.topic_rules(it).unclean_election);
+        let may_lead = is_next || takes_any && (it.leader().is_none() || !is_settled);
         let directory =
             it.directory_on(broker).filter(|it| !it.is_reserved() || *it == Uuid::DIR_LOST);
         if !may_lead || !directory.is_some_and(|it| lacks(&name, it)) {
             continue;
         }
-        match complete().find(|id| **id != broker) {
-            _ if !is_fenced => return Some(Hold::UntilFenced),
-            Some(other) => return Some(Hold::UntilReturn(*other, name)),
-            None => to_elect.push(name),
+        if !is_fenced || it.leader().is_some() {
+            return Some(Hold::UntilFenced);
         }
+        let others = complete().copied().filter(|id| *id != broker).collect();
+        by_others.entry(others).or_default().push(name);
     }
-    (!to_elect.is_empty()).then_some(Hold::UntilElection(to_elect))
+    // Elections come last, so that they can choose among the brokers that have returned.
+    let (others, partitions) = by_others.pop_last()?;
+    match others.is_empty() {
+        true => Some(Hold::UntilElection(partitions)),
+        false => Some(Hold::UntilReturn(others, partitions)),
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::NextDirectory::{Failed, InUse, Unused};
     use super::*;
+    use quorate_controller::ControllerConfig;
     use quorate_protocol::records::{PartitionRecord, RegisterBrokerRecord, TopicRecord};
 
     const DISK: Uuid = Uuid::from_u128(201);
@@ -131,6 +145,17 @@ mod tests {
     }
 
     #[test]
+    fn unclean_elections_may_choose_any_replica() {
+        let mut config = ControllerConfig::default();
+        config.settings.unclean_leader_election = true;
+        let waits = |running, is_settled| {
+            let image = cluster(&[2], &[], running);
+            hold(&ClusterView::new(&image, &config), NodeId(1), is_settled, |_, _| true).is_some()
+        };
+        assert_eq!([waits(2, false), waits(2, true), waits(3, true)], [true, false, true]);
+    }
+
+    #[test]
     fn empty_broker_waits_while_it_could_lead() {
         let name = TopicPartition { topic: "a".to_owned(), partition: 0 };
         let election = Some(Hold::UntilElection(vec![name.clone()]));
@@ -138,13 +163,14 @@ mod tests {
             (&[1, 2][..], &[][..], 1, Some(Hold::UntilFenced)),
             (&[1], &[], 2, election.clone()),
             (&[], &[1], 3, election),
-            (&[], &[1, 2], 3, Some(Hold::UntilReturn(NodeId(2), name))),
+            (&[], &[1, 2], 3, Some(Hold::UntilReturn([NodeId(2)].into(), vec![name]))),
             (&[2], &[1], 2, None),
             (&[], &[2], 3, None),
         ] {
-            let image = cluster(isr, elr, running);
-            assert_eq!(hold(&image, NodeId(1), |_, _| true), expected, "{isr:?} {elr:?}");
-            assert_eq!(hold(&image, NodeId(1), |_, directory| directory != DISK), None);
+            let (image, config) = (cluster(isr, elr, running), ControllerConfig::default());
+            let view = ClusterView::new(&image, &config);
+            assert_eq!(hold(&view, NodeId(1), false, |_, _| true), expected, "{isr:?} {elr:?}");
+            assert_eq!(hold(&view, NodeId(1), false, |_, directory| directory != DISK), None);
         }
     }
 }

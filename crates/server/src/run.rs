@@ -172,13 +172,12 @@ fn start_and_wait(
             }
             let (views, published) = (server.views.clone(), server.published.clone());
             let telemetry = server.context.telemetry.clone();
-            let session = config.controller.broker_session_timeout;
             let broker = combined.map(|it| {
                 SupervisedBroker::start(
                     it,
                     broker_check,
                     cluster_id,
-                    session,
+                    &config,
                     views,
                     published,
                     telemetry,

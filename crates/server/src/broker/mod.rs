@@ -8,12 +8,17 @@ pub use process::{BROKER_PROPERTIES, become_broker, is_program};
 use crate::child;
 use crate::driver::core::PublishedImage;
 use crate::driver::meter::CoreView;
+use crate::node_config::topic_defaults;
 use crate::telemetry::{REPORT_AGAIN, Telemetry};
 use nix::sys::signal::{Signal, kill, killpg};
 use process::BrokerFiles;
 use quorate_base::Incident;
+use quorate_config::ServerConfig;
 use quorate_config::combined::{CombinedNode, NEEDS_DYNAMIC_QUORUM};
+use quorate_controller::ControllerConfig;
+use quorate_controller::cluster_view::ClusterView;
 use quorate_storage::{LOCK, META_PROPERTIES, lock_holder};
+use std::cell::OnceCell;
 use std::io;
 use std::process::Child;
 use std::sync::Arc;
@@ -60,7 +65,7 @@ impl SupervisedBroker {
         node: CombinedNode,
         check: Option<BrokerCheck>,
         cluster_id: String,
-        session_timeout: Duration,
+        config: &ServerConfig,
         views: watch::Receiver<Option<Arc<CoreView>>>,
         published: watch::Receiver<PublishedImage>,
         telemetry: Arc<Telemetry>,
@@ -78,7 +83,9 @@ impl SupervisedBroker {
             node,
             check,
             cluster_id,
-            session_timeout,
+            session_timeout: config.controller.broker_session_timeout,
+            topic_defaults: topic_defaults(config),
+            first_check: OnceCell::new(),
             files,
             views,
             published,
@@ -135,6 +142,9 @@ struct Supervisor {
     check: Option<BrokerCheck>,
     cluster_id: String,
     session_timeout: Duration,
+    topic_defaults: ControllerConfig,
+    /// When this process first had the metadata for the check of new disks.
+    first_check: OnceCell<Instant>,
     files: BrokerFiles,
     views: watch::Receiver<Option<Arc<CoreView>>>,
     published: watch::Receiver<PublishedImage>,
@@ -253,7 +263,16 @@ impl Supervisor {
         }
         let image = self.published.borrow().image.clone();
         let node = &self.node;
-        new_disk::check(&image, node.broker_id, &node.broker_dirs, &node.controller_dir)?;
+        let view = ClusterView::new(&image, &self.topic_defaults);
+        let waited = self.first_check.get_or_init(Instant::now).elapsed();
+        let is_settled = waited > self.session_timeout * 3 / 2;
+        new_disk::check(
+            &view,
+            node.broker_id,
+            is_settled,
+            &node.broker_dirs,
+            &node.controller_dir,
+        )?;
         self.is(Order::Run).then(|| self.files.start(&self.node)).transpose()
     }
 
