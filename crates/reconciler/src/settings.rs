@@ -9,11 +9,13 @@ use crate::reason::{Reason, Warning};
 /// How many settings a status names.
 const NAMED_MAX: usize = 20;
 
+const POLICY: &str = "log.cleanup.policy";
+
 /// How the names of the settings begin that decide whether records are deleted. None of them can block a restart.
 const KEEP_RECORDS: [&str; 6] = [
     "log.retention.",
     "log.local.retention.",
-    "log.cleanup.policy",
+    POLICY,
     "log.cleaner.delete.retention.ms",
     "log.cleaner.min.compaction.lag.ms",
     "unclean.leader.election.enable",
@@ -28,7 +30,12 @@ fn keeps_records(name: &str) -> bool {
 fn waits_for_files(seen: &Observed) -> bool {
     let is_removed =
         |name: &String| keeps_records(name) && !seen.spec.dynamic_settings.contains_key(name);
-    seen.queue.settings.iter().any(is_removed) && seen.pods.values().any(|it| !it.is_current)
+    // The retention that comes with this policy may be only in the new files.
+    let stored = seen.metadata.as_ref().and_then(|it| it.settings.get(POLICY));
+    let begins_to_delete = stored.is_some_and(|it| !it.contains("delete"))
+        && seen.spec.dynamic_settings.get(POLICY).is_some_and(|it| it.contains("delete"));
+    (begins_to_delete || seen.queue.settings.iter().any(is_removed))
+        && seen.pods.values().any(|it| !it.is_current)
 }
 
 /// Stores the names of the settings before they are set, and forgets them after they are deleted.

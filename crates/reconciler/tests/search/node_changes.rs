@@ -87,6 +87,20 @@ fn retention_is_deleted_only_after_the_roll() {
     assert!(world.metadata().settings.keys().eq(["log.cleanup.policy"]) && world.kafka().is_ready);
 }
 
+#[test]
+fn deletion_of_records_begins_only_after_the_roll() {
+    let mut world = started(&[]);
+    let policy = |value: &str| [("log.cleanup.policy".to_owned(), value.to_owned())].into();
+    world.node(NodeId(0)).is_broken = true;
+    world.after(Reconfigure);
+    for value in ["compact", "delete"] {
+        world.when(|it| it.truth.spec.dynamic_settings = policy(value));
+        assert_eq!(world.metadata().settings, policy("compact"));
+    }
+    world.repair_node(0);
+    assert_eq!(world.metadata().settings, policy("delete"));
+}
+
 /// A cluster with this release and its newest metadata version.
 fn at_release(release: &str, level: i16) -> World {
     let mut world = with_controllers();
