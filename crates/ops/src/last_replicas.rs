@@ -79,9 +79,7 @@ pub fn hold(
         let topic = image.topics.by_name(&name.topic);
         let takes_any = topic.is_some_and(|it| view.topic_rules(it).unclean_election);
         let may_lead = is_next || takes_any && (it.leader().is_none() || !is_settled);
-        let directory =
-            it.directory_on(broker).filter(|it| !it.is_reserved() || *it == Uuid::DIR_LOST);
-        if !may_lead || !directory.is_some_and(|it| lacks(&name, it)) {
+        if !may_lead || !directory(it, broker).is_some_and(|it| lacks(&name, it)) {
             continue;
         }
         if !is_fenced || it.leader().is_some() {
@@ -96,6 +94,21 @@ pub fn hold(
         true => Some(Hold::UntilElection(partitions)),
         false => Some(Hold::UntilReturn(others, partitions)),
     }
+}
+
+/// Whether the quorum takes a replica for complete that is gone. Only a start after a crash ends that. See [`hold`] for `lacks`.
+pub fn is_wrongly_eligible(
+    image: &Image,
+    broker: NodeId,
+    lacks: impl Fn(&TopicPartition, Uuid) -> bool,
+) -> bool {
+    let mut eligible = replicas(image, broker).filter(|(_, it)| it.elr().contains(&broker));
+    eligible.any(|(name, it)| directory(it, broker).is_some_and(|it| lacks(&name, it)))
+}
+
+/// `None` if the broker may never have created the replica.
+fn directory(partition: &Partition, broker: NodeId) -> Option<Uuid> {
+    partition.directory_on(broker).filter(|it| !it.is_reserved() || *it == Uuid::DIR_LOST)
 }
 
 #[cfg(test)]

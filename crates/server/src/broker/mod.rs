@@ -10,6 +10,7 @@ use crate::driver::core::PublishedImage;
 use crate::driver::meter::CoreView;
 use crate::node_config::topic_defaults;
 use crate::telemetry::{REPORT_AGAIN, Telemetry};
+use new_disk::DiskCheck;
 use nix::sys::signal::{Signal, kill, killpg};
 use process::BrokerFiles;
 use quorate_base::Incident;
@@ -80,6 +81,7 @@ impl SupervisedBroker {
         let stops_within = node.stop_timeout.saturating_add(OTHER_BROKERS + PAUSE_MIN);
         telemetry.supervised_broker.get_or_init(|| broker);
         let supervisor = Supervisor {
+            disks: DiskCheck::new(broker, node.broker_dirs.clone(), node.controller_dir.clone()),
             node,
             check,
             cluster_id,
@@ -142,6 +144,7 @@ struct Supervisor {
     check: Option<BrokerCheck>,
     cluster_id: String,
     session_timeout: Duration,
+    disks: DiskCheck,
     topic_defaults: ControllerConfig,
     /// When this process first had the metadata for the check of new disks.
     first_check: OnceCell<Instant>,
@@ -262,17 +265,10 @@ impl Supervisor {
             check(&self.node)?.inspect(|warning| tracing::warn!("{warning}"));
         }
         let image = self.published.borrow().image.clone();
-        let node = &self.node;
         let view = ClusterView::new(&image, &self.topic_defaults);
         let waited = self.first_check.get_or_init(Instant::now).elapsed();
         let is_settled = waited > self.session_timeout * 3 / 2;
-        new_disk::check(
-            &view,
-            node.broker_id,
-            is_settled,
-            &node.broker_dirs,
-            &node.controller_dir,
-        )?;
+        self.disks.prepare_start(&view, is_settled)?;
         self.is(Order::Run).then(|| self.files.start(&self.node)).transpose()
     }
 

@@ -1,65 +1,119 @@
 //! Keeps a broker with a new disk from erasing the replicas of others (docs/guide/combined.md, "A broker has a new disk").
 
-use quorate_base::NodeId;
+use quorate_base::{NodeId, Uuid};
 use quorate_controller::cluster_view::ClusterView;
-use quorate_ops::last_replicas::{Hold, hold};
+use quorate_ops::last_replicas::{Hold, hold, is_wrongly_eligible};
 use quorate_ops::what_if::TopicPartition;
 use quorate_storage::{FileDisk, MetaProperties};
 use serde_json::json;
-use std::fs;
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 /// The partitions that need an election, for `kafka-leader-election.sh`.
 const ELECTIONS: &str = "quorate.elections.json";
 /// The operator creates this file to allow one start.
 const ACCEPT_LOSS: &str = "quorate.accept-loss";
+/// Without this file in each of its directories, a broker registers as after a crash.
+const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 
-/// Returns why the broker must wait. `dirs` are its log directories, and `home` is that of the controller. See [`hold`] for the rest.
-pub(super) fn check(
-    view: &ClusterView<'_>,
-    broker: NodeId,
-    is_settled: bool,
-    dirs: &[PathBuf],
-    home: &Path,
-) -> Result<(), String> {
-    let (elections, accept) = (home.join(ELECTIONS), home.join(ACCEPT_LOSS));
-    let is_accepted = fs::remove_file(&accept).is_ok();
-    let present: Result<Vec<_>, _> =
-        dirs.iter().map(|it| MetaProperties::load(&FileDisk, it)).collect();
-    // Kafka creates no replica again while one of its directories has failed.
-    let held = present.ok().and_then(|present| {
-        hold(view, broker, is_settled, |partition, directory| {
-            present.iter().flatten().all(|it| it.directory_id != Some(directory))
-                && !dirs.iter().any(|it| it.join(partition.to_string()).exists())
-        })
-    });
-    // The list of an earlier check, if there is one.
-    let _ = fs::remove_file(&elections);
-    let next = match held {
-        None => return Ok(()),
-        Some(_) if is_accepted => {
-            tracing::warn!(
-                "the broker starts without partitions that it may lead, as {ACCEPT_LOSS} has allowed"
-            );
-            return Ok(());
+/// What the log directories of a broker have.
+#[derive(Default)]
+struct Contents {
+    directories: BTreeSet<Uuid>,
+    /// Kafka sets a folder aside that has no topic id, so these have one.
+    folders: BTreeSet<String>,
+}
+
+impl Contents {
+    /// `None` if a directory has failed. Kafka then creates no replica again.
+    fn read(dirs: &[PathBuf]) -> Option<Contents> {
+        let mut found = Contents::default();
+        for dir in dirs {
+            let meta = MetaProperties::load(&FileDisk, dir).ok()?;
+            found.directories.extend(meta.and_then(|it| it.directory_id));
+            let entries = fs::read_dir(dir).into_iter().flatten().flatten();
+            let replicas = entries.filter(|it| it.path().join("partition.metadata").exists());
+            found.folders.extend(replicas.filter_map(|it| it.file_name().into_string().ok()));
         }
-        Some(Hold::UntilFenced) => {
+        Some(found)
+    }
+
+    fn lacks(&self, partition: &TopicPartition, directory: Uuid) -> bool {
+        !self.directories.contains(&directory) && !self.folders.contains(&partition.to_string())
+    }
+}
+
+/// Decides whether a broker may start with the disks that it has.
+pub(super) struct DiskCheck {
+    broker: NodeId,
+    dirs: Vec<PathBuf>,
+    home: PathBuf,
+    /// From the beginning of the wait. What appears later may be half of a copy.
+    first: RefCell<Option<Contents>>,
+}
+
+impl DiskCheck {
+    /// `dirs` are the broker's log directories, and `home` is that of the controller.
+    pub fn new(broker: NodeId, dirs: Vec<PathBuf>, home: PathBuf) -> DiskCheck {
+        DiskCheck { broker, dirs, home, first: RefCell::default() }
+    }
+
+    /// Returns why the broker must wait. See [`hold`] for `is_settled`.
+    pub fn prepare_start(&self, view: &ClusterView<'_>, is_settled: bool) -> Result<(), String> {
+        let is_accepted = fs::remove_file(self.home.join(ACCEPT_LOSS)).is_ok();
+        // The list of an earlier check, if there is one.
+        let _ = fs::remove_file(self.home.join(ELECTIONS));
+        let (first, now) = (self.first.take(), Contents::read(&self.dirs));
+        let lacks = |partition: &TopicPartition, directory| {
+            first.iter().chain(&now).any(|it| it.lacks(partition, directory))
+        };
+        match hold(view, self.broker, is_settled, lacks) {
+            None => {}
+            Some(_) if is_accepted => tracing::warn!(
+                "the broker starts without partitions that it may lead, as {ACCEPT_LOSS} has allowed"
+            ),
+            Some(hold) => {
+                self.first.replace(first.or(now));
+                return Err(advise(hold, &self.home));
+            }
+        }
+        if is_wrongly_eligible(view.image(), self.broker, lacks) {
+            tracing::warn!(
+                "the broker lacks replicas for which it is an eligible leader, so it starts as after a crash"
+            );
+            let file = self.dirs[0].join(CLEAN_SHUTDOWN);
+            if let Err(why) = fs::remove_file(&file)
+                && why.kind() != io::ErrorKind::NotFound
+            {
+                return Err(format!("{} cannot be deleted: {why}", file.display()));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn advise(hold: Hold, home: &Path) -> String {
+    let elections = home.join(ELECTIONS);
+    let next = match hold {
+        Hold::UntilFenced => {
             "wait a few seconds, until the quorum has fenced all brokers that are down".to_owned()
         }
-        Some(Hold::UntilReturn(others, partitions)) => format!(
+        Hold::UntilReturn(others, partitions) => format!(
             "start broker {}, which may have all records of {}. Only if that copy is lost too, keep that broker stopped, and {}",
             Vec::from_iter(others.iter().map(NodeId::to_string)).join(" or "),
             partitions[0],
             advise_election(&partitions, &elections)
         ),
-        Some(Hold::UntilElection(partitions)) => advise_election(&partitions, &elections),
+        Hold::UntilElection(partitions) => advise_election(&partitions, &elections),
     };
-    Err(format!(
+    format!(
         "log.dirs lacks a disk with partitions that this broker could come to lead. The other replicas would then delete their records. \
-         Put that disk back. If it is lost for good, {next}. Only if all their other replicas are lost too: touch {}. See \"A broker has a \
-         new disk\" in docs/guide/combined.md",
-        accept.display()
-    ))
+         Stop this node, put that disk back, and start it again. If the disk is lost for good, {next}. Only if all their other replicas \
+         are lost too: touch {}. See \"A broker has a new disk\" in docs/guide/combined.md",
+        home.join(ACCEPT_LOSS).display()
+    )
 }
 
 fn advise_election(partitions: &[TopicPartition], file: &Path) -> String {
@@ -80,51 +134,107 @@ fn advise_election(partitions: &[TopicPartition], file: &Path) -> String {
 }
 
 #[cfg(test)]
-#[test]
-fn only_partitions_of_the_lost_disk_need_an_election() {
-    use quorate_base::Uuid;
+mod tests {
+    use super::*;
     use quorate_metadata::Image;
     use quorate_protocol::records::{PartitionChangeRecord, PartitionRecord, TopicRecord};
-    let (home, mut image) = (tempfile::tempdir().unwrap(), Image::empty());
-    let (home, [topic_id, kept, lost]) = (home.path(), [200, 201, 202].map(Uuid::from_u128));
-    let meta = format!("version=1\nnode.id=1\ncluster.id={topic_id}\ndirectory.id={kept}");
-    fs::write(home.join("meta.properties"), meta).unwrap();
-    image.apply(&TopicRecord { name: "a".into(), topic_id, ..Default::default() }.into()).unwrap();
-    for (partition_id, disk) in (0..).zip([kept, lost, lost]) {
-        let partition = PartitionRecord {
-            topic_id,
-            partition_id,
-            replicas: vec![1, 2],
-            isr: vec![1],
-            leader: -1,
-            directories: vec![disk, Uuid::DIR_UNASSIGNED],
-            ..Default::default()
-        };
-        image.apply(&partition.into()).unwrap();
-    }
-    // A restore has brought a-0 back, and the operator has rescued the folder of a-2.
-    fs::create_dir(home.join("a-2")).unwrap();
-    let config = Default::default();
-    let ask = |image: &Image| {
-        check(&ClusterView::new(image, &config), NodeId(1), true, &[home.to_owned()], home)
-    };
-    let may_start = || ask(&image).is_ok();
-    assert!(!may_start());
-    let list: serde_json::Value =
-        serde_json::from_slice(&fs::read(home.join(ELECTIONS)).unwrap()).unwrap();
-    assert_eq!(list, json!({"partitions": [{"topic": "a", "partition": 1}]}));
-    fs::write(home.join(ACCEPT_LOSS), "").unwrap();
-    assert_eq!([may_start(), may_start()], [true, false]);
 
-    // The other complete replica may be on a lost disk too.
-    let eligible = PartitionChangeRecord {
-        topic_id,
-        partition_id: 1,
-        isr: Some(vec![]),
-        eligible_leader_replicas: Some(vec![1, 2]),
-        ..Default::default()
-    };
-    image.apply(&eligible.into()).unwrap();
-    let why = ask(&image).unwrap_err();
-    assert!(why.contains("start broker 2") && why.contains(ELECTIONS), "{why}");
+    const TOPIC: Uuid = Uuid::from_u128(200);
+
+    /// Broker 1 is the last one in sync for three partitions, and has lost the disk of a-1 and a-2.
+    struct Node {
+        home: tempfile::TempDir,
+        image: Image,
+        check: DiskCheck,
+    }
+
+    impl Node {
+        fn new() -> Node {
+            let (home, mut image) = (tempfile::tempdir().unwrap(), Image::empty());
+            let (dir, [kept, lost]) = (home.path().to_owned(), [201, 202].map(Uuid::from_u128));
+            let meta = format!("version=1\nnode.id=1\ncluster.id={TOPIC}\ndirectory.id={kept}");
+            fs::write(dir.join("meta.properties"), meta).unwrap();
+            let topic = TopicRecord { name: "a".into(), topic_id: TOPIC, ..Default::default() };
+            image.apply(&topic.into()).unwrap();
+            for (partition_id, disk) in (0..).zip([kept, lost, lost]) {
+                let partition = PartitionRecord {
+                    topic_id: TOPIC,
+                    partition_id,
+                    replicas: vec![1, 2],
+                    isr: vec![1],
+                    leader: -1,
+                    directories: vec![disk, Uuid::DIR_UNASSIGNED],
+                    ..Default::default()
+                };
+                image.apply(&partition.into()).unwrap();
+            }
+            let node =
+                Node { home, image, check: DiskCheck::new(NodeId(1), vec![dir.clone()], dir) };
+            // A restore has brought a-0 back, so that one has no folder either.
+            node.rescue("a-2");
+            node
+        }
+
+        fn path(&self, name: &str) -> PathBuf {
+            self.home.path().join(name)
+        }
+
+        fn rescue(&self, folder: &str) {
+            fs::create_dir(self.path(folder)).unwrap();
+            fs::write(self.path(folder).join("partition.metadata"), "").unwrap();
+        }
+
+        /// Changes a-1.
+        fn change(&mut self, isr: &[i32], elr: &[i32]) {
+            let change = PartitionChangeRecord {
+                topic_id: TOPIC,
+                partition_id: 1,
+                leader: isr.first().copied().unwrap_or(-1),
+                isr: Some(isr.to_vec()),
+                eligible_leader_replicas: Some(elr.to_vec()),
+                ..Default::default()
+            };
+            self.image.apply(&change.into()).unwrap();
+        }
+
+        fn start(&self) -> Result<(), String> {
+            self.check.prepare_start(&ClusterView::new(&self.image, &Default::default()), true)
+        }
+    }
+
+    #[test]
+    fn only_partitions_of_the_lost_disk_need_an_election() {
+        let mut node = Node::new();
+        assert!(node.start().is_err());
+        let list: serde_json::Value =
+            serde_json::from_slice(&fs::read(node.path(ELECTIONS)).unwrap()).unwrap();
+        assert_eq!(list, json!({"partitions": [{"topic": "a", "partition": 1}]}));
+        fs::write(node.path(ACCEPT_LOSS), "").unwrap();
+        assert!(node.start().is_ok() && node.start().is_err());
+
+        // The other complete replica may be on a lost disk too.
+        node.change(&[], &[1, 2]);
+        let why = node.start().unwrap_err();
+        assert!(why.contains("start broker 2") && why.contains(ELECTIONS), "{why}");
+    }
+
+    #[test]
+    fn copy_that_begins_during_the_wait_does_not_end_it() {
+        let mut node = Node::new();
+        assert!(node.start().is_err());
+        node.rescue("a-1");
+        assert!(node.start().is_err() && node.start().is_err());
+        node.change(&[2], &[]);
+        assert!(node.start().is_ok());
+    }
+
+    #[test]
+    fn eligible_broker_without_its_replica_starts_as_after_a_crash() {
+        let mut node = Node::new();
+        fs::write(node.path(CLEAN_SHUTDOWN), "").unwrap();
+        for (elr, is_clean) in [(&[][..], true), (&[1], false), (&[1], false)] {
+            node.change(&[2], elr);
+            assert_eq!((node.start(), node.path(CLEAN_SHUTDOWN).exists()), (Ok(()), is_clean));
+        }
+    }
 }
