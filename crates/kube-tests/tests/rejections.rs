@@ -7,6 +7,7 @@ use quorate_kube_tests::{
 use serde_json::{Value, json};
 
 const POOL: &str = "disks";
+const CONTROLLER: &str = "my-controllers-1";
 const BROKER: &str = "my-disks-1";
 
 fn pool(volumes: &[(u32, &str)]) -> Value {
@@ -102,6 +103,22 @@ fn refused_specs_stop_no_broker_for_good() -> TestResult<()> {
 
 fn configure(test: &OperatedCluster, config: Value) -> TestResult<()> {
     test.objects.merge(Kind::Kafka, "my", json!({ "spec": { "kafka": { "config": config } } }))
+}
+
+fn lost_pod_gets_the_last_valid_settings(test: &mut OperatedCluster) -> TestResult<()> {
+    let objects = test.objects.clone();
+    configure(test, json!({ "log.retention.ms": "365d" }))?;
+    test.await_condition(Kind::Kafka, "my", "all settings stay as they were")?;
+    let old = objects.get(Kind::Pod, CONTROLLER)?["metadata"]["uid"].take();
+    objects.delete(Kind::Pod, CONTROLLER)?;
+    test.until("the controller has a new pod", || {
+        let new = objects.get(Kind::Pod, CONTROLLER)?["metadata"]["uid"].clone();
+        ensure!(!new.is_null() && new != old, "it has {new}");
+        Ok(())
+    })?;
+    let file = objects.get(Kind::ConfigMap, CONTROLLER)?["data"].to_string();
+    ensure!(file.contains("node.id=") && !file.contains("365d"), "the file is {file}");
+    test.change(json!({ "config": { "log.retention.ms": null } })).map(drop)
 }
 
 fn setting_that_closes_all_listeners_is_corrected(test: &mut OperatedCluster) -> TestResult<()> {
@@ -207,6 +224,7 @@ fn operator_is_neither_locked_out_nor_starved() -> TestResult<()> {
     let spec = json!({ "kafka": { "listeners": listeners("plain"), "config": small_moves() } });
     let mut test = OperatedCluster::start_with(work.path(), spec, [1, 3], true)?;
     test.clients(&[0]).create_filled("alone", &[&[0]], 0)?;
+    lost_pod_gets_the_last_valid_settings(&mut test)?;
     setting_that_closes_all_listeners_is_corrected(&mut test)?;
     let proxy = test.proxy()?;
     edits_of_a_rebalance_keep_no_pod_away(&mut test, &proxy)?;

@@ -37,7 +37,11 @@ pub async fn apply(
             let object = &mut snapshot.kafka;
             kafka_json(status, &object.data["status"], memory.now().wall_ms, &mut json);
             memory.status_written = Instant::now();
-            write_status(place, Kind::Kafka, object, json).await.map_err(text)
+            // The response has the invalid settings that `kafka_spec` has replaced.
+            let spec = object.data["spec"].clone();
+            write_status(place, Kind::Kafka, object, json).await.map_err(text)?;
+            object.data["spec"] = spec;
+            Ok(())
         }
         Change::WritePool(name, status) => {
             let cluster_id = snapshot.spec(place).cluster_id();

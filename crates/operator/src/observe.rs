@@ -175,8 +175,8 @@ async fn resources(place: &Place, epoch: u32) -> Result<Snapshot, String> {
     }
     let kafka = Kind::Kafka.api(client, namespace).get_opt(cluster).await.map_err(text)?;
     let is_gone = kafka.is_none();
-    let kafka = kafka.unwrap_or_else(|| DynamicObject::new(cluster, &Kind::Kafka.resource()));
-    seen.spec = specs::kafka_spec(&kafka, &seen.queue);
+    let mut kafka = kafka.unwrap_or_else(|| DynamicObject::new(cluster, &Kind::Kafka.resource()));
+    seen.spec = specs::kafka_spec(&mut kafka, &seen.queue);
     seen.spec.is_deleted |= is_gone;
     seen.spec.auto_drain = auto_rebalance(place, &kafka.data["spec"], "remove-brokers").await?;
     seen.spec.auto_fill = auto_rebalance(place, &kafka.data["spec"], "add-brokers").await?;

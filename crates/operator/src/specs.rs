@@ -6,7 +6,7 @@ use crate::objects::{
     node_ids,
 };
 use crate::topic_replicas;
-use crate::user_settings::is_allowed;
+use crate::user_settings::{invalid_value, is_allowed};
 use kube::ResourceExt;
 use kube::api::DynamicObject;
 use quorate_config::table::{find_in_kafka, row};
@@ -14,18 +14,29 @@ use quorate_reconciler::{
     AdoptionCommand, Claim, Command, KafkaRebalance, KafkaSpec, NodePool, Queue, RebalanceSpec,
     Roles, Shape, Volume,
 };
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Kafka's version if the resource names none.
 const DEFAULT_VERSION: &str = "4.4.0";
+/// The queue stores no larger `spec.kafka.config`.
+const CONFIG_BYTES_MAX: usize = 32 * 1024;
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 
-/// What a `Kafka` resource wants, without the automatic rebalances that have templates.
-pub fn kafka_spec(object: &DynamicObject, queue: &Queue) -> KafkaSpec {
+/// What a `Kafka` resource wants, without the automatic rebalances that have templates. If a setting is invalid, `object` gets
+/// the last valid ones, so that lost pods still come back. Leaving out only that setting could shorten a retention.
+pub fn kafka_spec(object: &mut DynamicObject, queue: &Queue) -> KafkaSpec {
+    let invalid_config = invalid_value(&settings(&object.data["spec"]));
+    if let Some(valid) = queue.valid_config.as_ref().filter(|_| invalid_config.is_some()) {
+        object.data["spec"]["kafka"]["config"] = json!(valid);
+    }
+    let object = &*object;
     let spec = &object.data["spec"];
     let mut dynamic_settings = settings(spec);
+    let valid_config = Some(dynamic_settings.clone()).filter(|it| {
+        invalid_value(it).is_none() && json!(it).to_string().len() <= CONFIG_BYTES_MAX
+    });
     dynamic_settings.retain(|name, _| is_dynamic(name));
     // Kafka does not delete this setting while it keeps eligible leader replicas.
     if let Some(default) =
@@ -46,6 +57,8 @@ pub fn kafka_spec(object: &DynamicObject, queue: &Queue) -> KafkaSpec {
         version: spec["kafka"]["version"].as_str().unwrap_or(DEFAULT_VERSION).to_owned(),
         metadata_version: spec["kafka"]["metadataVersion"].as_str().map(str::to_owned),
         dynamic_settings,
+        valid_config,
+        invalid_config,
         auto_drain: None,
         auto_fill: None,
         disk_drain: spec

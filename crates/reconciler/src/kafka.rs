@@ -271,6 +271,8 @@ fn state(seen: &Observed, new: &str) -> (Reason, String) {
             "Controllers [{silent}] are down, and the quorum works without them. Look at their pods."
         );
         (Reason::WaitingForQuorum, message)
+    } else if let Some(Warning { reason, message }) = settings::invalid(seen) {
+        (reason, message)
     } else if settings::changes(seen).next().is_some() || versions::change(seen).is_some() {
         (
             Reason::Reconfiguring,
@@ -331,6 +333,7 @@ fn own_warnings(seen: &Observed) -> Vec<Warning> {
     warnings.extend(limits::full_queue(seen));
     warnings.extend(auto_fill::warning(seen));
     warnings.extend(erasure::warning(seen));
+    warnings.extend(settings::invalid(seen));
     warnings.extend(settings::warning(seen));
     warnings.extend(volumes::foreign_cordons(seen));
     let mut warn = |reason, message: String| warnings.push(Warning { reason, message });

@@ -128,6 +128,10 @@ pub struct KafkaSpec {
     pub metadata_version: Option<String>,
     /// The settings that Kafka can change for all brokers while they run.
     pub dynamic_settings: BTreeMap<String, String>,
+    /// All settings, if their values are valid and the queue has room for them.
+    pub valid_config: Option<BTreeMap<String, String>>,
+    /// Why a value is invalid. The other fields then have the queue's last valid settings, if there are any.
+    pub invalid_config: Option<String>,
     /// How the operator empties brokers before a scale-down. `None`: users do that themselves.
     pub auto_drain: Option<AutoRebalance>,
     /// How the operator fills new brokers. `None`: users do that themselves.

@@ -48,6 +48,8 @@ pub struct Queue {
     pub kafka_version: Option<String>,
     /// The dynamic settings that the operator set, or is about to set.
     pub settings: BTreeSet<String>,
+    /// The last `spec.kafka.config` with valid values. It applies while the spec has an invalid one.
+    pub valid_config: Option<BTreeMap<String, String>>,
     /// How an empty controller is formatted.
     pub founding: Founding,
     /// `None`: the cluster did not come from Strimzi.
@@ -70,6 +72,7 @@ impl Default for Queue {
             unfilled: BTreeSet::new(),
             kafka_version: None,
             settings: BTreeSet::new(),
+            valid_config: None,
             founding: Founding::Undecided,
             adoption: None,
         }

@@ -25,16 +25,20 @@ fn keeps_records(name: &str) -> bool {
     KEEP_RECORDS.iter().any(|it| name.starts_with(it))
 }
 
+/// Whether the cleanup policy gets `delete`. The retention that comes with it must apply first.
+fn begins_to_delete(seen: &Observed) -> bool {
+    let stored = seen.metadata.as_ref().and_then(|it| it.settings.get(POLICY));
+    seen.queue.settings.contains(POLICY)
+        && stored.is_some_and(|it| !it.contains("delete"))
+        && seen.spec.dynamic_settings.get(POLICY).is_none_or(|it| it.contains("delete"))
+}
+
 /// Whether the settings that keep records must stay as they are. After the deletion of one, a node uses its file. An old file may
 /// have an earlier value, or lack the replacement. The others wait too, because a mix of two specs can delete what both keep.
 fn waits_for_files(seen: &Observed) -> bool {
     let is_removed =
         |name: &String| keeps_records(name) && !seen.spec.dynamic_settings.contains_key(name);
-    // The retention that comes with this policy may be only in the new files.
-    let stored = seen.metadata.as_ref().and_then(|it| it.settings.get(POLICY));
-    let begins_to_delete = stored.is_some_and(|it| !it.contains("delete"))
-        && seen.spec.dynamic_settings.get(POLICY).is_some_and(|it| it.contains("delete"));
-    (begins_to_delete || seen.queue.settings.iter().any(is_removed))
+    (begins_to_delete(seen) || seen.queue.settings.iter().any(is_removed))
         && seen.pods.values().any(|it| !it.is_current)
 }
 
@@ -44,6 +48,18 @@ pub(crate) fn accept(seen: &Observed, queue: &mut Queue) {
         .settings
         .retain(|name| seen.metadata.as_ref().is_none_or(|it| it.settings.contains_key(name)));
     queue.settings.extend(seen.spec.dynamic_settings.keys().cloned());
+    queue.valid_config.clone_from(&seen.spec.valid_config);
+}
+
+/// Why `spec.kafka.config` is not used.
+pub(crate) fn invalid(seen: &Observed) -> Option<Warning> {
+    let why = seen.spec.invalid_config.as_ref()?;
+    let effect = match seen.spec.valid_config {
+        Some(_) => "Until then, all settings stay as they were",
+        None => "A node does not start with it",
+    };
+    let message = format!("Correct spec.kafka.config. {effect}. {why}.");
+    Some(Warning { reason: Reason::InvalidSpec, message })
 }
 
 /// Names the settings that the spec lacks, if no broker works. The queue may have been lost before the operator could delete them.
@@ -66,7 +82,14 @@ pub(crate) fn changes(seen: &Observed) -> impl Iterator<Item = Change> + '_ {
     let has_broker = metadata.is_some_and(|it| it.brokers.values().any(|it| !it.is_fenced));
     let waits = waits_for_files(seen);
     let due = seen.queue.settings.iter().filter(move |name| !(waits && keeps_records(name)));
-    due.filter_map(move |name| {
+    let differs = |name| {
+        metadata.and_then(|it| it.settings.get::<String>(name))
+            != seen.spec.dynamic_settings.get(name)
+    };
+    // Kafka may refuse the new retention.
+    let policy_waits = begins_to_delete(seen)
+        && seen.queue.settings.iter().any(|it| it.starts_with("log.retention.") && differs(it));
+    due.filter(move |name| !(policy_waits && *name == POLICY)).filter_map(move |name| {
         let wanted = seen.spec.dynamic_settings.get(name);
         let stored = metadata?.settings.get(name);
         // A new setting waits for a broker that checks it. A stored value may be the reason why no broker starts.

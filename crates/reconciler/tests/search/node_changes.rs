@@ -101,6 +101,22 @@ fn deletion_of_records_begins_only_after_the_roll() {
     assert_eq!(world.metadata().settings, policy("delete"));
 }
 
+#[test]
+fn deletion_of_records_begins_only_with_its_retention() {
+    let mut world = started(&[]);
+    let [compact, delete, retention] = [
+        ("log.cleanup.policy", "compact"),
+        ("log.cleanup.policy", "delete"),
+        ("log.retention.ms", "-1"),
+    ]
+    .map(|(name, value)| (name.to_owned(), value.to_owned()));
+    world.when(|it| it.truth.spec.dynamic_settings = [compact].into());
+    let done = world
+        .when(|it| it.truth.spec.dynamic_settings = [delete.clone(), retention.clone()].into());
+    let at = |(name, value)| done.at(&Change::Configure(name, Some(value)));
+    assert!(at(retention) < at(delete));
+}
+
 /// A cluster with this release and its newest metadata version.
 fn at_release(release: &str, level: i16) -> World {
     let mut world = with_controllers();
