@@ -98,3 +98,9 @@ fn empty_founder_joins_no_other_quorum() {
 fn empty_founder_elects_no_backup() {
     assert_passes_with_mistakes(345_846);
 }
+
+/// A voter has lost all files. Its vote files are deleted again before it has synced the first fetched records.
+#[test]
+fn first_fetched_records_are_no_complete_log() {
+    assert_passes_with_mistakes(351_200);
+}

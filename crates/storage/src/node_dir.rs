@@ -190,12 +190,15 @@ pub fn open_node_dir(
     }
     recovery.damaged_mark = damaged_mark;
     recovery.has_lost_segments = has_lost_segments;
-    if let Some(copied) = &mut mark {
-        if committed_store.is_copy()? && !mutated!(TrustsCopiedMark) {
-            // The copy is right about what is committed. But this node's former disk may have acknowledged more.
+    if let Some(saved) = &mut mark {
+        // A copy is right about what is committed. But this node's former disk may have acknowledged more.
+        let is_copy = committed_store.is_copy()? && !mutated!(TrustsCopiedMark);
+        // Until the first records are synced, only the vote files say that the log is being fetched again.
+        let is_blank = saved.voters.is_empty() && saved.end.offset == 0;
+        if is_copy || is_blank && no_votes && log.log_end() > 0 {
             election.recovering = true;
             votes.save_own(&election)?;
-            save_with_limits(&committed_store, copied, &election)?;
+            save_with_limits(&committed_store, saved, &election)?;
         }
     } else {
         // From now on, a log that a power cut left broken can be distinguished from a damaged one.

@@ -55,7 +55,7 @@ impl Life {
         assert_eq!(reader.log_start(), self.start);
         assert!(reader.log_end() >= self.synced_end, "a synced record is gone");
         assert_eq!(found[..], self.written[..found.len()], "not what was written");
-        assert_eq!(dir.committed, (self.committed.offset > 0).then_some(self.committed.into()));
+        assert_eq!(dir.committed.as_ref().map(|it| it.end).unwrap_or_default(), self.committed);
         self.written = found;
         self.synced_end = dir.log.synced_end();
         dir

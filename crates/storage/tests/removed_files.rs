@@ -383,7 +383,8 @@ fn retention_deletes_nothing_for_a_stray_snapshot() {
 #[test]
 fn log_without_vote_and_mark_has_to_catch_up() {
     let temp = tempfile::tempdir().expect("a directory");
-    drop(with_three_batches(temp.path()));
+    let end = OffsetAndEpoch { offset: 1, epoch: 1 };
+    with_three_batches(temp.path()).committed_store.save(end).expect("saved");
     assert!(!open(temp.path()).election.recovering);
     fs::remove_file(temp.path().join(quorate_storage::COMMITTED)).expect("removed");
     for start in ["first", "second"] {
