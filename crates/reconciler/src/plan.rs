@@ -179,7 +179,10 @@ fn changes(seen: &Observed) -> Vec<Change> {
                 && !mutated!(seen, ProvidesOnce)
         };
         changes.extend(seen.unprovided.iter().copied().filter(is_due).map(Change::ProvidePod));
-        changes.extend(seen.small_claims.iter().copied().map(Change::GrowClaims));
+    }
+    // Also in a cluster that is stuck. A user may protect its claims, and then delete it.
+    changes.extend(seen.small_claims.iter().copied().map(Change::GrowClaims));
+    if may_change_nodes(seen) {
         // These may wait for Kafka, so every decision that needs a fresh observation comes before them.
         changes.extend(voters::change(seen));
         changes.extend(settings::changes(seen));

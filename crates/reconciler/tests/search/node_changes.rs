@@ -205,6 +205,14 @@ fn impossible_storage_changes_lose_nothing() {
 }
 
 #[test]
+fn claims_follow_a_spec_with_unsupported_fields() {
+    let mut world = started(&[]);
+    world.truth.unsupported.required = vec!["spec.kafka.authorization".to_owned()];
+    world.when(|it| it.truth.small_claims = [NodeId(1)].into());
+    assert!(world.truth.small_claims.is_empty());
+}
+
+#[test]
 fn controllers_join_and_leave_one_by_one() {
     let mut world = with_controllers();
     assert!(world.after(ScaleControllers(5)).restarts().is_empty());
