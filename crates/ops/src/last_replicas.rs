@@ -14,6 +14,26 @@ fn replicas(image: &Image, broker: NodeId) -> impl Iterator<Item = (TopicPartiti
     })
 }
 
+fn is_last(partition: &Partition, broker: NodeId) -> bool {
+    match (partition.isr(), partition.elr()) {
+        ([], []) => partition.last_known_elr() == [broker],
+        (isr, elr) => isr.iter().chain(elr).all(|id| *id == broker),
+    }
+}
+
+/// A partition with other replicas that waits for this broker, although that runs. So the broker has returned with another disk,
+/// and its next start would make it the leader.
+pub(crate) fn recreated_partition(
+    view: &ClusterView<'_>,
+    broker: NodeId,
+) -> Option<TopicPartition> {
+    let mut offline = replicas(view.image(), broker).filter(|(_, it)| it.leader().is_none());
+    let is_recreated = |it: &Partition| {
+        it.replicas().len() > 1 && is_last(it, broker) && view.may_lead(it, broker)
+    };
+    offline.find(|(_, it)| is_recreated(it)).map(|(name, _)| name)
+}
+
 /// One of the log directories for a broker's next start.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum NextDirectory {
@@ -41,10 +61,7 @@ pub fn lost_partition(
         };
         !id.is_reserved() && !next.iter().any(may_be_it)
     };
-    let mut all = replicas(image, broker).filter(|(_, it)| match (it.isr(), it.elr()) {
-        ([], []) => it.last_known_elr() == [broker],
-        (isr, elr) => isr.iter().chain(elr).all(|id| *id == broker),
-    });
+    let mut all = replicas(image, broker).filter(|(_, it)| is_last(it, broker));
     all.find(|(_, it)| it.directory_on(broker).is_some_and(is_dropped)).map(|(name, _)| name)
 }
 

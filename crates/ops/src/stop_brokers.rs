@@ -1,5 +1,6 @@
 //! Whether brokers may stop together for a restart, also while partitions are being reassigned.
 
+use crate::last_replicas::recreated_partition;
 use crate::what_if::{TopicPartition, fence};
 use quorate_base::NodeId;
 use quorate_controller::cluster_view::ClusterView;
@@ -18,6 +19,14 @@ pub fn may_stop_brokers(
     config.settings.min_insync_replicas = min_insync_replicas;
     let view = ClusterView::new(image, &config);
     let brokers: Vec<NodeId> = brokers.iter().copied().filter(|it| view.is_active(*it)).collect();
+    if let Some((id, it)) =
+        brokers.iter().find_map(|id| Some((id, recreated_partition(&view, *id)?)))
+    {
+        return Err(format!(
+            "broker {id} seems to have a new disk. After a restart it would lead partitions such as {it}, and their other replicas would \
+             delete their records. See \"A broker's volume is lost\" in docs/guide/kubernetes.md"
+        ));
+    }
     let effect = fence(image, &config, &brokers).map_err(|why| why.to_string())?;
     let mut harmed = [effect.offline, effect.unclean, effect.under_min_isr].concat();
     harmed.retain(|it| {
@@ -65,6 +74,10 @@ mod tests {
 
     /// Whether these brokers may stop, with `min.insync.replicas=2`. `lists`: replicas, ISR, adding and removing.
     fn may_stop(lists: [&[i32]; 4], brokers: &[i32]) -> bool {
+        may_stop_with_leader(lists[1][0], lists, brokers)
+    }
+
+    fn may_stop_with_leader(leader: i32, lists: [&[i32]; 4], brokers: &[i32]) -> bool {
         let mut image = Image::empty();
         for broker_id in 1..=5 {
             let broker = RegisterBrokerRecord { broker_id, fenced: false, ..Default::default() };
@@ -80,7 +93,7 @@ mod tests {
             leader_epoch: 0,
             partition_epoch: 0,
             topic_id,
-            leader: isr[0],
+            leader,
             replicas,
             isr,
             adding_replicas,
@@ -90,6 +103,12 @@ mod tests {
         image.apply(&partition.into()).unwrap();
         let brokers: Vec<NodeId> = brokers.iter().copied().map(NodeId).collect();
         may_stop_brokers(&image, 2, &brokers).is_ok()
+    }
+
+    #[test]
+    fn last_replica_that_runs_but_does_not_lead_is_not_restarted() {
+        let ask = |replicas, id| may_stop_with_leader(-1, [replicas, &[1], &[], &[]], &[id]);
+        assert_eq!([ask(&[1, 2], 1), ask(&[1, 2], 2), ask(&[1], 1)], [false, true, true]);
     }
 
     #[test]

@@ -37,7 +37,10 @@ pub(crate) fn obstacle(seen: &Observed, id: NodeId) -> Option<String> {
     }
     let broker = seen.broker(id).filter(|_| loses_claims(seen, id))?;
     let partition = broker.only_copy.as_ref().or(broker.offline_partition.as_ref())?;
-    Some(format!("partitions such as {partition} have no other replica in sync"))
+    Some(format!(
+        "partitions such as {partition} have no other replica in sync. Replicas that are behind would be erased too, unless you elect \
+         them first: see \"A broker's volume is lost\" in docs/guide/kubernetes.md"
+    ))
 }
 
 /// A working broker whose certificate is refused and whose claims are being deleted, if it may not restart yet. The other refused
