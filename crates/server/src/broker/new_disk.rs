@@ -71,7 +71,8 @@ impl DiskCheck {
         };
         match hold(view, self.broker, is_settled, lacks) {
             None => {}
-            Some(_) if is_accepted => tracing::warn!(
+            // A file from before the wait may have been forgotten long ago.
+            Some(_) if is_accepted && first.is_some() => tracing::warn!(
                 "the broker starts without partitions that it may lead, as {ACCEPT_LOSS} has allowed"
             ),
             Some(hold) => {
@@ -205,7 +206,8 @@ mod tests {
     #[test]
     fn only_partitions_of_the_lost_disk_need_an_election() {
         let mut node = Node::new();
-        assert!(node.start().is_err());
+        fs::write(node.path(ACCEPT_LOSS), "").unwrap();
+        assert!(node.start().is_err() && node.start().is_err(), "a forgotten file counts");
         let list: serde_json::Value =
             serde_json::from_slice(&fs::read(node.path(ELECTIONS)).unwrap()).unwrap();
         assert_eq!(list, json!({"partitions": [{"topic": "a", "partition": 1}]}));
