@@ -186,7 +186,10 @@ fn ids(list: &str) -> Result<Vec<NodeId>, Failure> {
         let id = text.trim().parse::<NodeId>().ok();
         id.ok_or_else(|| Failure::usage(format!("{text} is not a node id: a number from 0")))
     };
-    list.split(',').map(parse).collect()
+    let mut ids = list.split(',').map(parse).collect::<Result<Vec<_>, _>>()?;
+    let mut seen = std::collections::BTreeSet::new();
+    ids.retain(|id| seen.insert(*id));
+    Ok(ids)
 }
 
 /// The result to print.

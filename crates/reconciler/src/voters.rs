@@ -183,8 +183,10 @@ pub(crate) fn obstacle(seen: &Observed, leaving: &BTreeSet<NodeId>) -> Option<St
     }
     let down =
         quorum.voters.keys().filter(|it| !leaving.contains(it) && !counts(seen, quorum, **it));
-    (!works_without(seen, quorum, leaving))
-        .then(|| format!("the others have no majority while controllers [{}] are down", join(down)))
+    (!works_without(seen, quorum, leaving)).then(|| match join(down).as_str() {
+        "" => "no other voter would be left".to_owned(),
+        down => format!("the others have no majority while controllers [{down}] are down"),
+    })
 }
 
 /// The next change of the voters. Kafka allows one at a time.
