@@ -5,15 +5,17 @@ use crate::mutant::mutated;
 use crate::observed::Observed;
 use crate::queue::Queue;
 use crate::reason::{Reason, Warning};
+use std::collections::BTreeMap;
 
 /// How many settings a status names.
 const NAMED_MAX: usize = 20;
 
+const RETENTION: &str = "log.retention.";
 const POLICY: &str = "log.cleanup.policy";
 
 /// How the names of the settings begin that decide whether records are deleted. None of them can block a restart.
 const KEEP_RECORDS: [&str; 6] = [
-    "log.retention.",
+    RETENTION,
     "log.local.retention.",
     POLICY,
     "log.cleaner.delete.retention.ms",
@@ -21,25 +23,25 @@ const KEEP_RECORDS: [&str; 6] = [
     "unclean.leader.election.enable",
 ];
 
-fn keeps_records(name: &str) -> bool {
-    KEEP_RECORDS.iter().any(|it| name.starts_with(it))
-}
-
-/// Whether the cleanup policy gets `delete`. The retention that comes with it must apply first.
-fn begins_to_delete(seen: &Observed) -> bool {
-    let stored = seen.metadata.as_ref().and_then(|it| it.settings.get(POLICY));
-    seen.queue.settings.contains(POLICY)
-        && stored.is_some_and(|it| !it.contains("delete"))
-        && seen.spec.dynamic_settings.get(POLICY).is_none_or(|it| it.contains("delete"))
-}
-
-/// Whether the settings that keep records must stay as they are. After the deletion of one, a node uses its file. An old file may
-/// have an earlier value, or lack the replacement. The others wait too, because a mix of two specs can delete what both keep.
-fn waits_for_files(seen: &Observed) -> bool {
+/// Whether the change of a setting must wait, because a mix of the old and the new spec could delete records that both keep.
+fn must_wait(seen: &Observed, stored: &BTreeMap<String, String>, name: &str) -> bool {
+    let wanted = &seen.spec.dynamic_settings;
+    let is_pending = |prefix: &str| {
+        let mut own = seen.queue.settings.iter();
+        own.any(|it| it.starts_with(prefix) && stored.get(it) != wanted.get(it))
+    };
+    let deletes =
+        |all: &BTreeMap<String, String>| all.get(POLICY).is_none_or(|it| it.contains("delete"));
+    let has_old_files = || seen.pods.values().any(|it| !it.is_current);
+    if name == POLICY && !deletes(stored) && deletes(wanted) {
+        // Its retention may be only in the new files, or Kafka may refuse it.
+        return has_old_files() || is_pending(RETENTION);
+    }
+    // Without a dynamic value, a node uses its file. An old file may have an earlier value, or lack the replacement.
     let is_removed =
-        |name: &String| keeps_records(name) && !seen.spec.dynamic_settings.contains_key(name);
-    (begins_to_delete(seen) || seen.queue.settings.iter().any(is_removed))
-        && seen.pods.values().any(|it| !it.is_current)
+        !wanted.contains_key(name) && KEEP_RECORDS.iter().any(|it| name.starts_with(it));
+    let needs_policy = name.starts_with(RETENTION) && !deletes(wanted) && deletes(stored);
+    is_removed && has_old_files() || needs_policy
 }
 
 /// Stores the names of the settings before they are set, and forgets them after they are deleted.
@@ -80,21 +82,14 @@ pub(crate) fn warning(seen: &Observed) -> Option<Warning> {
 pub(crate) fn changes(seen: &Observed) -> impl Iterator<Item = Change> + '_ {
     let metadata = seen.metadata.as_ref();
     let has_broker = metadata.is_some_and(|it| it.brokers.values().any(|it| !it.is_fenced));
-    let waits = waits_for_files(seen);
-    let due = seen.queue.settings.iter().filter(move |name| !(waits && keeps_records(name)));
-    let differs = |name| {
-        metadata.and_then(|it| it.settings.get::<String>(name))
-            != seen.spec.dynamic_settings.get(name)
-    };
-    // Kafka may refuse the new retention.
-    let policy_waits = begins_to_delete(seen)
-        && seen.queue.settings.iter().any(|it| it.starts_with("log.retention.") && differs(it));
-    due.filter(move |name| !(policy_waits && *name == POLICY)).filter_map(move |name| {
+    seen.queue.settings.iter().filter_map(move |name| {
         let wanted = seen.spec.dynamic_settings.get(name);
         let stored = metadata?.settings.get(name);
         // A new setting waits for a broker that checks it. A stored value may be the reason why no broker starts.
         let is_correction = stored.is_some() && !mutated!(seen, CorrectsThroughBroker);
-        (stored != wanted && (has_broker || is_correction))
-            .then(|| Change::Configure(name.clone(), wanted.cloned()))
+        (stored != wanted
+            && (has_broker || is_correction)
+            && !must_wait(seen, &metadata?.settings, name))
+        .then(|| Change::Configure(name.clone(), wanted.cloned()))
     })
 }

@@ -82,9 +82,26 @@ fn retention_is_deleted_only_after_the_roll() {
     world.node(NodeId(0)).is_broken = true;
     world.after(Reconfigure);
     world.when(|it| it.truth.spec.dynamic_settings = all(&["log.cleanup.policy"]));
-    assert!(world.metadata().settings.keys().eq(["log.retention.ms"]));
+    assert!(world.metadata().settings.keys().eq(["log.cleanup.policy", "log.retention.ms"]));
     assert_eq!(world.repair_node(0).restarts(), [1, 2]);
     assert!(world.metadata().settings.keys().eq(["log.cleanup.policy"]) && world.kafka().is_ready);
+}
+
+/// The new files have no retention, because the new policy needs none.
+#[test]
+fn deletion_of_records_ends_before_the_roll() {
+    let mut world = started(&[]);
+    let [delete, unlimited, compact] = [
+        ("log.cleanup.policy", "delete"),
+        ("log.retention.bytes", "-1"),
+        ("log.cleanup.policy", "compact"),
+    ]
+    .map(|(name, value)| (name.to_owned(), value.to_owned()));
+    world.when(|it| it.truth.spec.dynamic_settings = [delete, unlimited.clone()].into());
+    world.node(NodeId(0)).is_broken = true;
+    world.after(Reconfigure);
+    world.when(|it| it.truth.spec.dynamic_settings = [compact.clone()].into());
+    assert_eq!(world.metadata().settings, [compact, unlimited].into());
 }
 
 #[test]
