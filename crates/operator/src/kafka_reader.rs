@@ -11,7 +11,7 @@ use quorate_client::{
 };
 use quorate_metadata::{ConfigResource, Image};
 use quorate_ops::replacement::{Step, next_step};
-use quorate_ops::stop_brokers::may_stop_brokers;
+use quorate_ops::stop_brokers::{check_no_empty_broker, may_stop_brokers};
 use quorate_ops::{ObservedQuorum, may_stop};
 use quorate_reconciler::{Broker, Metadata, Quorum, Voter};
 use std::collections::{BTreeMap, BTreeSet};
@@ -167,6 +167,7 @@ impl RunningKafka {
             level: image.metadata_version().level(),
             settings: settings.map(|(name, value)| (name.to_string(), value.to_string())).collect(),
             reassigning: topics.reassigning().take(REASSIGNMENTS_MAX).filter_map(name).collect(),
+            empty_broker: check_no_empty_broker(image).err(),
             widest_topic: replicas.widest_topic.clone(),
             ..Metadata::default()
         }

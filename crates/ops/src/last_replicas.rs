@@ -21,17 +21,17 @@ fn is_last(partition: &Partition, broker: NodeId) -> bool {
     }
 }
 
-/// A partition with other replicas that waits for this broker, although that runs. So the broker has returned with another disk,
-/// and its next start would make it the leader.
-pub(crate) fn recreated_partition(
-    view: &ClusterView<'_>,
-    broker: NodeId,
-) -> Option<TopicPartition> {
-    let mut offline = replicas(view.image(), broker).filter(|(_, it)| it.leader().is_none());
-    let is_recreated = |it: &Partition| {
-        it.replicas().len() > 1 && is_last(it, broker) && view.may_lead(it, broker)
-    };
-    offline.find(|(_, it)| is_recreated(it)).map(|(name, _)| name)
+/// A partition with other replicas that waits for a broker, although that runs. So the broker has returned with another disk.
+pub(crate) fn recreated_partition(image: &Image) -> Option<(NodeId, TopicPartition)> {
+    let config = Default::default();
+    let view = ClusterView::new(image, &config);
+    image.topics.without_leader().find_map(|(topic, index)| {
+        let it = image.topics.partition(topic, index).filter(|it| it.replicas().len() > 1)?;
+        let broker =
+            it.replicas().iter().find(|id| is_last(it, **id) && view.may_lead(it, **id))?;
+        let topic = image.topics.by_id(topic)?.name.to_string();
+        Some((*broker, TopicPartition { topic, partition: index }))
+    })
 }
 
 /// One of the log directories for a broker's next start.

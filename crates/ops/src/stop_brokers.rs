@@ -18,15 +18,10 @@ pub fn may_stop_brokers(
     let mut config = ControllerConfig::default();
     config.settings.min_insync_replicas = min_insync_replicas;
     let view = ClusterView::new(image, &config);
-    let brokers: Vec<NodeId> = brokers.iter().copied().filter(|it| view.is_active(*it)).collect();
-    if let Some((id, it)) =
-        brokers.iter().find_map(|id| Some((id, recreated_partition(&view, *id)?)))
-    {
-        return Err(format!(
-            "broker {id} seems to have a new disk. After a restart it would lead partitions such as {it}, and their other replicas would \
-             delete their records. See \"A broker's volume is lost\" in docs/guide/kubernetes.md"
-        ));
+    if brokers.iter().any(|id| image.cluster.broker(*id).is_some()) {
+        check_no_empty_broker(image)?;
     }
+    let brokers: Vec<NodeId> = brokers.iter().copied().filter(|it| view.is_active(*it)).collect();
     let effect = fence(image, &config, &brokers).map_err(|why| why.to_string())?;
     let mut harmed = [effect.offline, effect.unclean, effect.under_min_isr].concat();
     harmed.retain(|it| {
@@ -58,6 +53,15 @@ pub fn may_stop_brokers(
     harmed.first().map_or(Ok(()), |it| {
         Err(format!("partitions such as {it} would have too few replicas in sync"))
     })
+}
+
+/// Fails if a broker runs with a new disk, and would win the election that follows the start of any broker.
+pub fn check_no_empty_broker(image: &Image) -> Result<(), String> {
+    let Some((id, partition)) = recreated_partition(image) else { return Ok(()) };
+    Err(format!(
+        "broker {id} seems to have a new disk. After the next start of any broker, it would lead partitions such as {partition}, and \
+         their other replicas would delete their records. See \"A broker's volume is lost\" in docs/guide/kubernetes.md"
+    ))
 }
 
 fn is_unavoidable(partition: &Partition, brokers: &[NodeId]) -> bool {
@@ -108,7 +112,10 @@ mod tests {
     #[test]
     fn last_replica_that_runs_but_does_not_lead_is_not_restarted() {
         let ask = |replicas, id| may_stop_with_leader(-1, [replicas, &[1], &[], &[]], &[id]);
-        assert_eq!([ask(&[1, 2], 1), ask(&[1, 2], 2), ask(&[1], 1)], [false, true, true]);
+        assert_eq!(
+            [ask(&[1, 2], 1), ask(&[1, 2], 2), ask(&[1], 1), ask(&[1, 2], 9)],
+            [false, false, true, true]
+        );
     }
 
     #[test]

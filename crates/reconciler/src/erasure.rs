@@ -70,3 +70,9 @@ pub(crate) fn warning(seen: &Observed) -> Option<Warning> {
     );
     (!nodes.is_empty()).then_some(Warning { reason: Reason::ClaimsDeleted, message })
 }
+
+/// Says that a broker which has lost its volumes is about to erase those of others.
+pub(crate) fn empty_broker(seen: &Observed) -> Option<Warning> {
+    let why = seen.metadata.as_ref()?.empty_broker.as_ref()?;
+    Some(Warning { reason: Reason::ClaimsDeleted, message: format!("Act now: {why}.") })
+}

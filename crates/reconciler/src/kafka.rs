@@ -333,6 +333,7 @@ fn own_warnings(seen: &Observed) -> Vec<Warning> {
     warnings.extend(limits::full_queue(seen));
     warnings.extend(auto_fill::warning(seen));
     warnings.extend(erasure::warning(seen));
+    warnings.extend(erasure::empty_broker(seen));
     warnings.extend(settings::invalid(seen));
     warnings.extend(settings::warning(seen));
     warnings.extend(volumes::foreign_cordons(seen));

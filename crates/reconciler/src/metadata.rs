@@ -18,6 +18,8 @@ pub struct Metadata {
     pub reassigning: Vec<String>,
     /// The topic with the most replicas per partition, and their number. The balancer's own topics do not count.
     pub widest_topic: Option<(String, usize)>,
+    /// Describes a running broker with a new disk that could erase other replicas.
+    pub empty_broker: Option<String>,
     /// How many partitions have all their replicas in sync on the brokers of the scale-down.
     pub stranded_partitions: u64,
 }

@@ -207,7 +207,7 @@ impl Explanation {
         lines.push(("comes back", comebacks));
         if let Some(id) = idle.filter(|_| self.replicas.len() > 1) {
             let warning = format!(
-                "broker {id} may have a new disk. Its restart or an election would make it the leader, and the other replicas would \
+                "broker {id} may have a new disk. An election or the start of any broker would make it the leader, and the other replicas would \
                  delete the records that it lacks. If its data is lost, stop it, and only then force an election"
             );
             lines.push(("warning", warning));
