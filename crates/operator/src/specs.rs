@@ -6,7 +6,7 @@ use crate::objects::{
     node_ids,
 };
 use crate::topic_replicas;
-use crate::user_settings::{invalid_value, is_allowed};
+use crate::user_settings::{invalid_value, is_allowed, value_in_file};
 use kube::ResourceExt;
 use kube::api::DynamicObject;
 use quorate_config::table::{find_in_kafka, row};
@@ -27,16 +27,21 @@ const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 /// What a `Kafka` resource wants, without the automatic rebalances that have templates. If a setting is invalid, `object` gets
 /// the last valid ones, so that lost pods still come back. Leaving out only that setting could shorten a retention.
 pub fn kafka_spec(object: &mut DynamicObject, queue: &Queue) -> KafkaSpec {
-    let invalid_config = invalid_value(&settings(&object.data["spec"]));
-    if let Some(valid) = queue.valid_config.as_ref().filter(|_| invalid_config.is_some()) {
+    let has_quorate = queue.shapes.values().any(|it| it.roles.is_controller && !it.roles.is_broker);
+    let invalid_config = invalid_value(&settings(&object.data["spec"]), has_quorate);
+    // After a hand-back, the queue no longer follows the spec.
+    let last = queue.valid_config.as_ref().filter(|_| queue.is_in_charge(true));
+    if let Some(valid) = last.filter(|_| invalid_config.is_some()) {
         object.data["spec"]["kafka"]["config"] = json!(valid);
     }
     let object = &*object;
     let spec = &object.data["spec"];
     let mut dynamic_settings = settings(spec);
     let valid_config = Some(dynamic_settings.clone()).filter(|it| {
-        invalid_value(it).is_none() && json!(it).to_string().len() <= CONFIG_BYTES_MAX
+        invalid_value(it, has_quorate).is_none() && json!(it).to_string().len() <= CONFIG_BYTES_MAX
     });
+    let in_file = |name: &String| Some((name.clone(), value_in_file(&dynamic_settings, name)?));
+    let file_values = queue.settings.iter().filter_map(in_file).collect();
     dynamic_settings.retain(|name, _| is_dynamic(name));
     // Kafka does not delete this setting while it keeps eligible leader replicas.
     if let Some(default) =
@@ -57,6 +62,7 @@ pub fn kafka_spec(object: &mut DynamicObject, queue: &Queue) -> KafkaSpec {
         version: spec["kafka"]["version"].as_str().unwrap_or(DEFAULT_VERSION).to_owned(),
         metadata_version: spec["kafka"]["metadataVersion"].as_str().map(str::to_owned),
         dynamic_settings,
+        file_values,
         valid_config,
         invalid_config,
         auto_drain: None,

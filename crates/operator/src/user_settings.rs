@@ -1,8 +1,8 @@
 //! Keeps the settings in `spec.kafka.config` from changing or hiding the operator's own.
 
 use crate::properties::{CONTROLLER_LISTENER, REPLICATION_LISTENER};
-use quorate_config::table::{find_in_kafka, is_read_by_controllers};
-use quorate_config::{ConfigType, Limit, Properties, Setting};
+use quorate_config::table::{TOPIC, find_in_kafka, is_ignored};
+use quorate_config::{Limit, Properties, ServerConfig, Setting};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
@@ -44,24 +44,54 @@ pub fn ignored(kafka: &Value) -> impl Iterator<Item = String> {
     names.filter(|it| !is_allowed(it)).map(|it| format!("spec.kafka.config.{}", it.escape_debug()))
 }
 
-/// Why a node would not start with one of these values.
-pub fn invalid_value(settings: &BTreeMap<String, String>) -> Option<String> {
-    use ConfigType::{Boolean, Double, Int, Long, Short};
+/// Why a node would not start with these settings. `has_quorate`: a node is only a controller, and so does not run Kafka.
+pub fn invalid_value(settings: &BTreeMap<String, String>, has_quorate: bool) -> Option<String> {
     /// The message has the value.
     const CHARACTERS_MAX: usize = 500;
+    let for_kafka = settings.iter().find_map(|(name, value)| refusal_of_kafka(name, value));
+    let why = for_kafka.or_else(|| has_quorate.then(|| check_for_quorate(settings))?.err())?;
+    Some(why.chars().take(CHARACTERS_MAX).collect())
+}
+
+fn refusal_of_kafka(name: &str, value: &str) -> Option<String> {
     // Only a node can ask its providers.
-    settings.iter().filter(|(_, value)| !value.contains("${")).find_map(|(name, value)| {
-        let setting = find_in_kafka(name)?;
-        let checked = match setting.config_type {
-            _ if is_read_by_controllers(name) && !setting.is_secret() => setting.check(value),
-            // The limits differ between Kafka's releases.
-            Boolean | Double | Int | Long | Short => {
-                Setting { limit: Limit::None, ..*setting }.check(value)
-            }
-            _ => Ok(()),
-        };
-        Some(checked.err()?.chars().take(CHARACTERS_MAX).collect())
-    })
+    let setting = find_in_kafka(name).filter(|_| !value.contains("${"))?;
+    // The ranges of numbers differ between Kafka's releases.
+    let words = of_topics(name)
+        .map(|it| it.limit)
+        .filter(|it| matches!(it, Limit::OneOf(_) | Limit::AllOf(_)));
+    Setting { limit: words.unwrap_or(Limit::None), ..*setting }.check(value).err()
+}
+
+fn check_for_quorate(settings: &BTreeMap<String, String>) -> Result<(), String> {
+    /// Stands for the operator's own settings.
+    const OWN: &str = "process.roles=controller\nnode.id=1\nlog.dirs=/data\nlisteners=OWN://localhost:9090\ncontroller.listener.names=OWN\n\
+                       controller.quorum.bootstrap.servers=localhost:9090\nlistener.security.protocol.map=OWN:PLAINTEXT\n\
+                       authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n";
+    let read = settings.iter().filter(|(name, _)| !is_ignored(name));
+    let text =
+        String::from_iter(read.map(|(name, value)| format!("{name}={}\n", escape(value)))) + OWN;
+    let file =
+        Properties::parse(text.as_bytes(), "the controllers' file").map_err(|it| it.to_string())?;
+    ServerConfig::from_properties(&file).map(drop).map_err(|it| it.to_string())
+}
+
+/// The setting of topics whose default has this name.
+fn of_topics(name: &str) -> Option<&'static Setting> {
+    TOPIC.iter().find(|it| it.synonyms.first().is_some_and(|(first, _)| *first == name))
+}
+
+/// The value of a default for topics, if a file has these settings. It may come from a synonym with another unit.
+pub fn value_in_file(settings: &BTreeMap<String, String>, name: &str) -> Option<String> {
+    let setting = of_topics(name)?;
+    match setting.synonyms.iter().find_map(|(name, factor)| Some((settings.get(*name)?, *factor))) {
+        None => setting.default.map(str::to_owned),
+        Some((value, 1)) => Some(value.clone()),
+        // Any negative retention is unlimited.
+        Some((value, factor)) => {
+            Some(value.trim().parse::<i64>().ok()?.checked_mul(factor)?.max(-1).to_string())
+        }
+    }
 }
 
 /// A value as a file must have it. A backslash at its end would swallow the next line, and Java reads the file as Latin-1.
@@ -94,6 +124,35 @@ mod tests {
         for (config, is_invalid) in [(&good, false), (&bad, true), (&bad, true), (&good, false)] {
             assert_eq!(edit(config), (good.clone(), is_invalid));
         }
+    }
+
+    fn one(name: &str, value: &str) -> BTreeMap<String, String> {
+        [(name.to_owned(), value.to_owned())].into()
+    }
+
+    #[test]
+    fn values_are_judged_for_the_programs_that_read_them() {
+        for (name, value, expected) in [
+            ("log.cleanup.policy", "compact, delete", [false, false]),
+            ("sasl.enabled.mechanisms", "PLAIN", [false, false]),
+            ("listener.name.tls-9093.max.connections", "10", [false, false]),
+            ("log.cleanup.policy", "compacted", [true, true]),
+            ("log.retention.ms", "${env:TIME}", [false, true]),
+            ("config.providers", "env", [false, true]),
+            ("quorate.audit.enable", "yes", [false, true]),
+        ] {
+            let whys = [false, true].map(|it| invalid_value(&one(name, value), it));
+            assert_eq!(whys.each_ref().map(Option::is_some), expected, "{name}: {whys:?}");
+        }
+    }
+
+    #[test]
+    fn retention_of_a_file_has_any_unit() {
+        let ms = |name, value| value_in_file(&one(name, value), "log.retention.ms");
+        assert_eq!(ms("other", "1").unwrap(), "604800000");
+        assert_eq!(ms("log.retention.minutes", "2").unwrap(), "120000");
+        assert_eq!(ms("log.retention.hours", "-1").unwrap(), "-1");
+        assert_eq!(ms("log.retention.hours", "${env:TIME}"), None);
     }
 
     #[test]

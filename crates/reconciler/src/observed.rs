@@ -128,6 +128,8 @@ pub struct KafkaSpec {
     pub metadata_version: Option<String>,
     /// The settings that Kafka can change for all brokers while they run.
     pub dynamic_settings: BTreeMap<String, String>,
+    /// What the queue's settings are in new files, also if the spec has removed them. Only defaults for topics are known.
+    pub file_values: BTreeMap<String, String>,
     /// All settings, if their values are valid and the queue has room for them.
     pub valid_config: Option<BTreeMap<String, String>>,
     /// Why a value is invalid. The other fields then have the queue's last valid settings, if there are any.

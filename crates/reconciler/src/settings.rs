@@ -23,25 +23,35 @@ const KEEP_RECORDS: [&str; 6] = [
     "unclean.leader.election.enable",
 ];
 
+type Values = BTreeMap<String, String>;
+
+fn has_old_files(seen: &Observed) -> bool {
+    seen.pods.values().any(|it| !it.is_current)
+}
+
+/// The dynamic value that a setting should have now. Without one, a node uses its file. An old file may have an earlier value, or
+/// lack the replacement. So a removed setting that keeps records has the value of the new files until all nodes have them.
+fn wanted<'a>(seen: &'a Observed, stored: &'a Values, name: &str) -> Option<&'a String> {
+    seen.spec.dynamic_settings.get(name).or_else(|| {
+        let keeps_records = KEEP_RECORDS.iter().any(|it| name.starts_with(it));
+        let old = stored.get(name).filter(|_| keeps_records && has_old_files(seen))?;
+        Some(seen.spec.file_values.get(name).unwrap_or(old))
+    })
+}
+
 /// Whether the change of a setting must wait, because a mix of the old and the new spec could delete records that both keep.
-fn must_wait(seen: &Observed, stored: &BTreeMap<String, String>, name: &str) -> bool {
-    let wanted = &seen.spec.dynamic_settings;
+fn must_wait(seen: &Observed, stored: &Values, name: &str) -> bool {
     let is_pending = |prefix: &str| {
         let mut own = seen.queue.settings.iter();
-        own.any(|it| it.starts_with(prefix) && stored.get(it) != wanted.get(it))
+        own.any(|it| it.starts_with(prefix) && stored.get(it) != wanted(seen, stored, it))
     };
-    let deletes =
-        |all: &BTreeMap<String, String>| all.get(POLICY).is_none_or(|it| it.contains("delete"));
-    let has_old_files = || seen.pods.values().any(|it| !it.is_current);
-    if name == POLICY && !deletes(stored) && deletes(wanted) {
+    let deletes = |all: &Values| all.get(POLICY).is_none_or(|it| it.contains("delete"));
+    match (deletes(stored), deletes(&seen.spec.dynamic_settings)) {
         // Its retention may be only in the new files, or Kafka may refuse it.
-        return has_old_files() || is_pending(RETENTION);
+        (false, true) => name == POLICY && (has_old_files(seen) || is_pending(RETENTION)),
+        (true, false) => name.starts_with(RETENTION),
+        _ => false,
     }
-    // Without a dynamic value, a node uses its file. An old file may have an earlier value, or lack the replacement.
-    let is_removed =
-        !wanted.contains_key(name) && KEEP_RECORDS.iter().any(|it| name.starts_with(it));
-    let needs_policy = name.starts_with(RETENTION) && !deletes(wanted) && deletes(stored);
-    is_removed && has_old_files() || needs_policy
 }
 
 /// Stores the names of the settings before they are set, and forgets them after they are deleted.
@@ -83,13 +93,11 @@ pub(crate) fn changes(seen: &Observed) -> impl Iterator<Item = Change> + '_ {
     let metadata = seen.metadata.as_ref();
     let has_broker = metadata.is_some_and(|it| it.brokers.values().any(|it| !it.is_fenced));
     seen.queue.settings.iter().filter_map(move |name| {
-        let wanted = seen.spec.dynamic_settings.get(name);
-        let stored = metadata?.settings.get(name);
+        let all = &metadata?.settings;
+        let (stored, wanted) = (all.get(name), wanted(seen, all, name));
         // A new setting waits for a broker that checks it. A stored value may be the reason why no broker starts.
         let is_correction = stored.is_some() && !mutated!(seen, CorrectsThroughBroker);
-        (stored != wanted
-            && (has_broker || is_correction)
-            && !must_wait(seen, &metadata?.settings, name))
-        .then(|| Change::Configure(name.clone(), wanted.cloned()))
+        (stored != wanted && (has_broker || is_correction) && !must_wait(seen, all, name))
+            .then(|| Change::Configure(name.clone(), wanted.cloned()))
     })
 }

@@ -83,6 +83,8 @@ fn retention_is_deleted_only_after_the_roll() {
     world.after(Reconfigure);
     world.when(|it| it.truth.spec.dynamic_settings = all(&["log.cleanup.policy"]));
     assert!(world.metadata().settings.keys().eq(["log.cleanup.policy", "log.retention.ms"]));
+    world.when(|it| it.truth.spec.file_values = [("log.retention.ms".into(), "7".into())].into());
+    assert_eq!(world.metadata().settings["log.retention.ms"], "7");
     assert_eq!(world.repair_node(0).restarts(), [1, 2]);
     assert!(world.metadata().settings.keys().eq(["log.cleanup.policy"]) && world.kafka().is_ready);
 }
