@@ -555,13 +555,23 @@ fn recovery_explains_only_what_it_changes() {
 
 #[test]
 fn running_replica_that_does_not_lead_may_be_empty() {
-    let mut told = Told::new(plain(), Scope::Topic("foo".into()));
-    let topic_id = told.desk.image.topics.by_name("foo").expect("it exists").id;
-    let change = PartitionChangeRecord { topic_id, partition_id: 0, ..Default::default() };
-    told.apply(PartitionChangeRecord { leader: -1, isr: Some(vec![3]), ..change });
-    told.chronicle.pause();
-    let topic = told.chronicle.image().topics.by_name("foo").expect("it exists");
-    let explained = explain(&told.chronicle, &ControllerConfig::default(), topic, 0);
-    let text = format!("{:?}", explained.expect("it exists").lines());
-    assert!(text.contains("broker 3 may have a new disk") && !text.contains("no single"), "{text}");
+    for (desk, isr, last) in [(plain(), vec![2], None), (with_elr(), vec![], Some(vec![2]))] {
+        let mut told = Told::new(desk, Scope::Topic("foo".into()));
+        let topic_id = told.desk.image.topics.by_name("foo").expect("it exists").id;
+        let change = PartitionChangeRecord { topic_id, partition_id: 0, ..Default::default() };
+        told.apply(PartitionChangeRecord {
+            leader: -1,
+            isr: Some(isr),
+            last_known_elr: last,
+            ..change
+        });
+        told.chronicle.pause();
+        let topic = told.chronicle.image().topics.by_name("foo").expect("it exists");
+        let explained = explain(&told.chronicle, &ControllerConfig::default(), topic, 0);
+        let text = format!("{:?}", explained.expect("it exists").lines());
+        assert!(
+            text.contains("broker 2 may have a new disk") && !text.contains("no single"),
+            "{text}"
+        );
+    }
 }

@@ -59,8 +59,8 @@ pub fn may_stop_brokers(
 pub fn check_no_empty_broker(image: &Image) -> Result<(), String> {
     let Some((id, partition)) = recreated_partition(image) else { return Ok(()) };
     Err(format!(
-        "broker {id} seems to have a new disk. After the next start of any broker, it would lead partitions such as {partition}, and \
-         their other replicas would delete their records. See \"A broker's volume is lost\" in docs/guide/kubernetes.md"
+        "broker {id} seems to have a new disk, so stop it at once. Within five minutes, or when any broker starts, it leads partitions \
+         such as {partition}. Their other replicas then delete their records. See \"A broker's volume is lost\" in docs/guide/kubernetes.md"
     ))
 }
 

@@ -196,10 +196,15 @@ impl Explanation {
     fn recovery_lines(&self) -> Vec<(&'static str, String)> {
         let mut lines = Vec::new();
         // The fencing has left it as the last one in sync, and it has returned without the partition's directory.
-        let idle = self.forced.filter(|it| self.partition.isr().contains(it));
+        let last = match (self.partition.isr(), self.partition.elr()) {
+            ([], []) => self.partition.last_known_elr(),
+            ([], eligible) => eligible,
+            (in_sync, _) => in_sync,
+        };
+        let idle = self.forced.filter(|it| last.contains(it));
         let comebacks = match (self.comebacks.as_slice(), idle) {
             ([], Some(id)) => {
-                format!("with the next election: broker {id} runs, and counts as in sync")
+                format!("with the next election: broker {id} runs, and was in sync last")
             }
             ([], None) => "no single broker brings it back".to_owned(),
             (some, _) => format!("when it returns: {}", joined(some, ", or ")),
@@ -207,8 +212,8 @@ impl Explanation {
         lines.push(("comes back", comebacks));
         if let Some(id) = idle.filter(|_| self.replicas.len() > 1) {
             let warning = format!(
-                "broker {id} may have a new disk. An election or the start of any broker would make it the leader, and the other replicas would \
-                 delete the records that it lacks. If its data is lost, stop it, and only then force an election"
+                "broker {id} may have a new disk. If so, stop it NOW, and only then force an election. The controller's next election, \
+                 usually within five minutes, makes it the leader. The other replicas then delete the records that it lacks"
             );
             lines.push(("warning", warning));
         }
