@@ -113,14 +113,26 @@ pub fn hold(
     }
 }
 
-/// Whether the quorum takes a replica for complete that is gone. Only a start after a crash ends that. See [`hold`] for `lacks`.
-pub fn is_wrongly_eligible(
+/// Whether the broker should start as after a crash, because it is an eligible leader for a replica that is gone. That ends its
+/// eligibility for all partitions, so none may wait for a replica that it still has. See [`hold`] for `lacks`.
+pub fn should_give_up_eligibility(
     image: &Image,
     broker: NodeId,
     lacks: impl Fn(&TopicPartition, Uuid) -> bool,
 ) -> bool {
-    let mut eligible = replicas(image, broker).filter(|(_, it)| it.elr().contains(&broker));
-    eligible.any(|(name, it)| directory(it, broker).is_some_and(|it| lacks(&name, it)))
+    let eligible = replicas(image, broker)
+        .filter(|(_, it)| it.elr().contains(&broker) && it.replicas().len() > 1);
+    let (gone, kept): (Vec<_>, Vec<_>) =
+        eligible.partition(|(name, it)| directory(it, broker).is_some_and(|it| lacks(name, it)));
+    !gone.is_empty() && kept.iter().all(|(_, it)| it.leader().is_some())
+}
+
+/// Whether a forced election would find a leader for this partition.
+pub fn has_running_replica(view: &ClusterView<'_>, name: &TopicPartition) -> bool {
+    let topics = &view.image().topics;
+    let partition =
+        topics.by_name(&name.topic).and_then(|it| topics.partition(it.id, name.partition));
+    partition.is_some_and(|it| it.replicas().iter().any(|id| view.may_lead(it, *id)))
 }
 
 /// `None` if the broker may never have created the replica.

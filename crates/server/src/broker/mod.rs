@@ -224,6 +224,7 @@ impl Supervisor {
         let mut reported = (String::new(), Instant::now());
         let (mut broker, mut failure) = (None, None);
         self.wait(Order::Run, || {
+            self.disks.watch();
             let checked = self.check_directories().and_then(|()| self.check_quorum());
             match checked.and_then(|()| self.try_start(&mut failure)) {
                 Ok(started) => broker = started,

@@ -2,12 +2,13 @@
 
 use quorate_base::{NodeId, Uuid};
 use quorate_controller::cluster_view::ClusterView;
-use quorate_ops::last_replicas::{Hold, hold, is_wrongly_eligible};
+use quorate_ops::last_replicas::{Hold, has_running_replica, hold, should_give_up_eligibility};
 use quorate_ops::what_if::TopicPartition;
 use quorate_storage::{FileDisk, MetaProperties};
 use serde_json::json;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -50,37 +51,65 @@ pub(super) struct DiskCheck {
     broker: NodeId,
     dirs: Vec<PathBuf>,
     home: PathBuf,
-    /// From the beginning of the wait. What appears later may be half of a copy.
-    first: RefCell<Option<Contents>>,
+    wait: RefCell<Wait>,
+}
+
+/// The time before one start of the broker.
+#[derive(Default)]
+struct Wait {
+    /// The file system of each directory.
+    devices: Vec<Option<u64>>,
+    /// What these had at first. What appears later may be half of a copy.
+    first: Option<Contents>,
+    /// Whether the operator was told of a lost disk. An earlier consent may have been forgotten long ago.
+    has_reported: bool,
+    has_consent: bool,
 }
 
 impl DiskCheck {
     /// `dirs` are the broker's log directories, and `home` is that of the controller.
     pub fn new(broker: NodeId, dirs: Vec<PathBuf>, home: PathBuf) -> DiskCheck {
-        DiskCheck { broker, dirs, home, first: RefCell::default() }
+        DiskCheck { broker, dirs, home, wait: RefCell::default() }
+    }
+
+    /// Notes what the disks have. Call it during any wait for a start.
+    pub fn watch(&self) {
+        let device =
+            |dir: &PathBuf| dir.ancestors().find_map(|it| Some(fs::metadata(it).ok()?.dev()));
+        let (devices, mut wait) =
+            (Vec::from_iter(self.dirs.iter().map(device)), self.wait.borrow_mut());
+        // A disk that is mounted late has all its files at once.
+        if devices != wait.devices {
+            (wait.devices, wait.first) = (devices, Contents::read(&self.dirs));
+        }
     }
 
     /// Returns why the broker must wait. See [`hold`] for `is_settled`.
     pub fn prepare_start(&self, view: &ClusterView<'_>, is_settled: bool) -> Result<(), String> {
-        let is_accepted = fs::remove_file(self.home.join(ACCEPT_LOSS)).is_ok();
+        self.watch();
+        let wait = &mut *self.wait.borrow_mut();
+        wait.has_consent |=
+            fs::remove_file(self.home.join(ACCEPT_LOSS)).is_ok() && wait.has_reported;
         // The list of an earlier check, if there is one.
         let _ = fs::remove_file(self.home.join(ELECTIONS));
-        let (first, now) = (self.first.take(), Contents::read(&self.dirs));
+        let now = Contents::read(&self.dirs);
         let lacks = |partition: &TopicPartition, directory| {
-            first.iter().chain(&now).any(|it| it.lacks(partition, directory))
+            wait.first.iter().chain(&now).any(|it| it.lacks(partition, directory))
         };
-        match hold(view, self.broker, is_settled, lacks) {
-            None => {}
-            // A file from before the wait may have been forgotten long ago.
-            Some(_) if is_accepted && first.is_some() => tracing::warn!(
-                "the broker starts without partitions that it may lead, as {ACCEPT_LOSS} has allowed"
-            ),
-            Some(hold) => {
-                self.first.replace(first.or(now));
-                return Err(advise(hold, &self.home));
-            }
+        // The operator has seen only some of the partitions. Others may still have a replica.
+        let matters = |it: &TopicPartition| !wait.has_consent || has_running_replica(view, it);
+        if let Some(hold) =
+            hold(view, self.broker, is_settled, |it, directory| lacks(it, directory) && matters(it))
+        {
+            wait.has_reported = true;
+            return Err(advise(hold, &self.home, wait.has_consent));
         }
-        if is_wrongly_eligible(view.image(), self.broker, lacks) {
+        if wait.has_consent {
+            tracing::warn!(
+                "the broker starts without partitions that it may lead, as {ACCEPT_LOSS} has allowed"
+            );
+        }
+        if should_give_up_eligibility(view.image(), self.broker, lacks) {
             tracing::warn!(
                 "the broker lacks replicas for which it is an eligible leader, so it starts as after a crash"
             );
@@ -91,11 +120,12 @@ impl DiskCheck {
                 return Err(format!("{} cannot be deleted: {why}", file.display()));
             }
         }
+        *wait = Wait::default();
         Ok(())
     }
 }
 
-fn advise(hold: Hold, home: &Path) -> String {
+fn advise(hold: Hold, home: &Path, has_consent: bool) -> String {
     let elections = home.join(ELECTIONS);
     let next = match hold {
         Hold::UntilFenced => {
@@ -109,6 +139,11 @@ fn advise(hold: Hold, home: &Path) -> String {
         ),
         Hold::UntilElection(partitions) => advise_election(&partitions, &elections),
     };
+    if has_consent {
+        return format!(
+            "{ACCEPT_LOSS} does not count for partitions with a replica on a running broker. For those, {next}"
+        );
+    }
     format!(
         "log.dirs lacks a disk with partitions that this broker could come to lead. The other replicas would then delete their records. \
          Stop this node, put that disk back, and start it again. If the disk is lost for good, {next}. Only if all their other replicas \
@@ -138,7 +173,9 @@ fn advise_election(partitions: &[TopicPartition], file: &Path) -> String {
 mod tests {
     use super::*;
     use quorate_metadata::Image;
-    use quorate_protocol::records::{PartitionChangeRecord, PartitionRecord, TopicRecord};
+    use quorate_protocol::records::{
+        PartitionChangeRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord,
+    };
 
     const TOPIC: Uuid = Uuid::from_u128(200);
 
@@ -185,11 +222,10 @@ mod tests {
             fs::write(self.path(folder).join("partition.metadata"), "").unwrap();
         }
 
-        /// Changes a-1.
-        fn change(&mut self, isr: &[i32], elr: &[i32]) {
+        fn change(&mut self, partition_id: i32, isr: &[i32], elr: &[i32]) {
             let change = PartitionChangeRecord {
                 topic_id: TOPIC,
-                partition_id: 1,
+                partition_id,
                 leader: isr.first().copied().unwrap_or(-1),
                 isr: Some(isr.to_vec()),
                 eligible_leader_replicas: Some(elr.to_vec()),
@@ -215,7 +251,7 @@ mod tests {
         assert!(node.start().is_ok() && node.start().is_err());
 
         // The other complete replica may be on a lost disk too.
-        node.change(&[], &[1, 2]);
+        node.change(1, &[], &[1, 2]);
         let why = node.start().unwrap_err();
         assert!(why.contains("start broker 2") && why.contains(ELECTIONS), "{why}");
     }
@@ -223,11 +259,32 @@ mod tests {
     #[test]
     fn copy_that_begins_during_the_wait_does_not_end_it() {
         let mut node = Node::new();
-        assert!(node.start().is_err());
+        node.check.watch();
         node.rescue("a-1");
         assert!(node.start().is_err() && node.start().is_err());
-        node.change(&[2], &[]);
+        node.change(1, &[2], &[]);
         assert!(node.start().is_ok());
+    }
+
+    #[test]
+    fn accepted_loss_erases_no_running_replica() {
+        let mut node = Node::new();
+        let other = RegisterBrokerRecord { broker_id: 2, fenced: false, ..Default::default() };
+        node.image.apply(&other.into()).unwrap();
+        assert!(node.start().is_err());
+        fs::write(node.path(ACCEPT_LOSS), "").unwrap();
+        assert!(
+            node.start().is_err_and(|it| it.contains("does not count") && it.contains(ELECTIONS))
+        );
+    }
+
+    #[test]
+    fn broker_stays_eligible_while_a_partition_waits_for_it() {
+        let mut node = Node::new();
+        fs::write(node.path(CLEAN_SHUTDOWN), "").unwrap();
+        node.change(0, &[], &[1]);
+        node.change(1, &[2], &[1]);
+        assert!(node.start().is_ok() && node.path(CLEAN_SHUTDOWN).exists());
     }
 
     #[test]
@@ -235,7 +292,7 @@ mod tests {
         let mut node = Node::new();
         fs::write(node.path(CLEAN_SHUTDOWN), "").unwrap();
         for (elr, is_clean) in [(&[][..], true), (&[1], false), (&[1], false)] {
-            node.change(&[2], elr);
+            node.change(1, &[2], elr);
             assert_eq!((node.start(), node.path(CLEAN_SHUTDOWN).exists()), (Ok(()), is_clean));
         }
     }
