@@ -59,7 +59,7 @@ pub fn may_stop_brokers(
 pub fn check_no_empty_broker(image: &Image) -> Result<(), String> {
     let Some((id, partition)) = recreated_partition(image) else { return Ok(()) };
     Err(format!(
-        "broker {id} seems to have a new disk, so stop it at once. Within five minutes, or when any broker starts, it leads partitions \
+        "broker {id} seems to have a new disk. If that lacks its data, stop it at once. Within five minutes, or when any broker starts, it leads partitions \
          such as {partition}. Their other replicas then delete their records. See \"A broker's volume is lost\" in docs/guide/kubernetes.md"
     ))
 }

@@ -212,7 +212,7 @@ impl Explanation {
         lines.push(("comes back", comebacks));
         if let Some(id) = idle.filter(|_| self.replicas.len() > 1) {
             let warning = format!(
-                "broker {id} may have a new disk. If so, stop it NOW, and only then force an election. The controller's next election, \
+                "broker {id} may have a new disk. If that lacks its data, stop it NOW, and only then force an election. The controller's next election, \
                  usually within five minutes, makes it the leader. The other replicas then delete the records that it lacks"
             );
             lines.push(("warning", warning));
