@@ -55,7 +55,11 @@ impl Life {
         assert_eq!(reader.log_start(), self.start);
         assert!(reader.log_end() >= self.synced_end, "a synced record is gone");
         assert_eq!(found[..], self.written[..found.len()], "not what was written");
-        assert_eq!(dir.committed.as_ref().map(|it| it.end).unwrap_or_default(), self.committed);
+        assert_eq!(dir.committed, (self.committed.offset > 0).then_some(self.committed.into()));
+        if self.written.is_empty() {
+            // A voter saves its epoch before its first record. Records without that count as a lost log.
+            dir.votes.save(&dir.election, quorate_storage::QuorumStateVersion::V1).unwrap();
+        }
         self.written = found;
         self.synced_end = dir.log.synced_end();
         dir
