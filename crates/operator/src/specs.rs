@@ -38,7 +38,9 @@ pub fn kafka_spec(object: &mut DynamicObject, queue: &Queue) -> KafkaSpec {
     let spec = &object.data["spec"];
     let mut dynamic_settings = settings(spec);
     let valid_config = Some(dynamic_settings.clone()).filter(|it| {
-        invalid_value(it, has_quorate).is_none() && json!(it).to_string().len() <= CONFIG_BYTES_MAX
+        // The queue's settings may be from before the cluster had a node that runs Quorate.
+        let is_valid = invalid_config.is_none() || invalid_value(it, has_quorate).is_none();
+        is_valid && json!(it).to_string().len() <= CONFIG_BYTES_MAX
     });
     let in_file = |name: &String| Some((name.clone(), value_in_file(&dynamic_settings, name)?));
     let file_values = queue.settings.iter().filter_map(in_file).collect();
