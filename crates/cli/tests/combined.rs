@@ -84,6 +84,14 @@ impl Combined {
         wait_for("a broker starts", || self.read("starts").lines().nth(number)?.parse().ok())
     }
 
+    /// An unfenced broker with a directory of its own.
+    fn register_broker(&self, id: i32) -> SimulatedBroker {
+        let uuid = Uuid::from_u128(1_000 + id as u128);
+        let mut broker = SimulatedBroker::register(&self.address, CLUSTER, id, uuid, uuid).unwrap();
+        assert!(!broker.heartbeat().unwrap().is_fenced);
+        broker
+    }
+
     fn await_text(&self, name: &str, text: &str) {
         wait_for(&format!("{name} has {text}"), || self.read(name).contains(text).then_some(()));
     }
@@ -357,12 +365,7 @@ fn safe_to_stop_considers_the_broker() {
     wait_for("the controller decides", || decides(&node.address).then_some(()));
     let ask = |id| quorate(&["quorum", "safe-to-stop", id, "--accept-outage", "-b", &node.address]);
     says(ask("1"), 3, "controller 10001 are a combined node");
-    let mut brokers = [1, 2].map(|id| {
-        let uuid = Uuid::from_u128(1_000 + id as u128);
-        let mut broker = SimulatedBroker::register(&node.address, CLUSTER, id, uuid, uuid).unwrap();
-        assert!(!broker.heartbeat().unwrap().is_fenced);
-        broker
-    });
+    let mut brokers = [1, 2].map(|id| node.register_broker(id));
     says(ask("10001"), 0, "all partitions keep working");
     let decommission = |id| quorate(&["what-if", "--decommission", id, "-b", &node.address]);
     says(decommission("1"), 1, "the voters [10001] leave with them");

@@ -298,13 +298,7 @@ fn broker_without_its_last_replica_waits_for_the_operator() {
     node.configure("broker.session.timeout.ms=600000");
     node.run(|| {
         // No directory of the node has this id.
-        let brokers = [2, 1].map(|id| {
-            let uuid = Uuid::from_u128(1_000 + id as u128);
-            let mut broker =
-                SimulatedBroker::register(&node.address, CLUSTER, id, uuid, uuid).unwrap();
-            assert!(!broker.heartbeat().unwrap().is_fenced);
-            broker
-        });
+        let brokers = [2, 1].map(|id| node.register_broker(id));
         let topic = NewTopic::assigned("orders", vec![vec![1, 2]]);
         Admin::connect(&node.address).unwrap().create_topic(topic).unwrap();
         for mut broker in brokers {

@@ -4,7 +4,7 @@ use quorate_base::{NodeId, Uuid};
 use quorate_controller::cluster_view::ClusterView;
 use quorate_ops::last_replicas::{Hold, has_running_replica, hold, should_give_up_eligibility};
 use quorate_ops::what_if::TopicPartition;
-use quorate_storage::{FileDisk, MetaProperties};
+use quorate_storage::{FileDisk, MetaProperties, PARTITION_METADATA};
 use serde_json::json;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -35,7 +35,7 @@ impl Contents {
             let meta = MetaProperties::load(&FileDisk, dir).ok()?;
             found.directories.extend(meta.and_then(|it| it.directory_id));
             let entries = fs::read_dir(dir).into_iter().flatten().flatten();
-            let replicas = entries.filter(|it| it.path().join("partition.metadata").exists());
+            let replicas = entries.filter(|it| it.path().join(PARTITION_METADATA).exists());
             found.folders.extend(replicas.filter_map(|it| it.file_name().into_string().ok()));
         }
         Some(found)
