@@ -34,6 +34,8 @@ impl Contents {
         for dir in dirs {
             let meta = MetaProperties::load(&FileDisk, dir).ok()?;
             found.directories.extend(meta.and_then(|it| it.directory_id));
+        }
+        for dir in dirs {
             let entries = fs::read_dir(dir).into_iter().flatten().flatten();
             let replicas = entries.filter(|it| it.path().join(PARTITION_METADATA).exists());
             found.folders.extend(replicas.filter_map(|it| it.file_name().into_string().ok()));
@@ -79,7 +81,7 @@ impl DiskCheck {
         let (devices, mut wait) =
             (Vec::from_iter(self.dirs.iter().map(device)), self.wait.borrow_mut());
         // A disk that is mounted late has all its files at once.
-        if devices != wait.devices {
+        if devices != wait.devices || wait.first.is_none() {
             (wait.devices, wait.first) = (devices, Contents::read(&self.dirs));
         }
     }
@@ -88,8 +90,13 @@ impl DiskCheck {
     pub fn prepare_start(&self, view: &ClusterView<'_>, is_settled: bool) -> Result<(), String> {
         self.watch();
         let wait = &mut *self.wait.borrow_mut();
-        wait.has_consent |=
-            fs::remove_file(self.home.join(ACCEPT_LOSS)).is_ok() && wait.has_reported;
+        let is_accepted = fs::remove_file(self.home.join(ACCEPT_LOSS)).is_ok();
+        wait.has_consent |= is_accepted && wait.has_reported;
+        if is_accepted && !wait.has_consent {
+            tracing::warn!(
+                "deleted {ACCEPT_LOSS}. It counts only after this process has reported a lost disk"
+            );
+        }
         // The list of an earlier check, if there is one.
         let _ = fs::remove_file(self.home.join(ELECTIONS));
         let now = Contents::read(&self.dirs);
@@ -264,6 +271,18 @@ mod tests {
         assert!(node.start().is_err() && node.start().is_err());
         node.change(1, &[2], &[]);
         assert!(node.start().is_ok());
+    }
+
+    #[test]
+    fn copy_does_not_count_after_a_directory_was_unreadable() {
+        let node = Node::new();
+        let file = node.path("meta.properties");
+        for content in [b"version=".to_vec(), fs::read(&file).unwrap()] {
+            fs::write(&file, content).unwrap();
+            node.check.watch();
+        }
+        node.rescue("a-1");
+        assert!(node.start().is_err());
     }
 
     #[test]
