@@ -26,6 +26,7 @@ mod kafka_reader;
 mod kafka_requests;
 mod lease;
 mod listeners;
+mod lost_volumes;
 mod manifests;
 mod metrics;
 mod node_files;

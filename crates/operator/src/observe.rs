@@ -20,7 +20,7 @@ use crate::objects::{
 use crate::pods::{Pods, data_volumes, is_ready, selector};
 use crate::secrets::Secrets;
 use crate::strimzi::{self, Workloads};
-use crate::{ownership, progress, rejections, specs, support, topic_replicas};
+use crate::{lost_volumes, ownership, progress, rejections, specs, support, topic_replicas};
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Service};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
@@ -362,6 +362,7 @@ async fn processes(
         drop(reader);
         if let Some(running) = &running {
             seen.metadata = Some(running.metadata(&mut partitions));
+            lost_volumes::observe(&running.image, &mut seen);
             let too_old = running.add_details(&mut seen, &addresses, DISKS_PATIENCE);
             for nodes in stop_questions(&seen) {
                 let verdict =

@@ -113,6 +113,15 @@ pub fn hold(
     }
 }
 
+/// The [`hold`] of one of the `empty` brokers, which have lost all their disks. A partition that only they had has nothing left to lose.
+pub fn hold_without_disks(image: &Image, broker: NodeId, empty: &BTreeSet<NodeId>) -> Option<Hold> {
+    let has_copy = |it: &Partition| it.replicas().iter().any(|id| !empty.contains(id));
+    let config = Default::default();
+    hold(&ClusterView::new(image, &config), *empty.get(&broker)?, true, |name, _| {
+        find(image, name).is_some_and(has_copy)
+    })
+}
+
 /// Whether the broker should start as after a crash, because it is an eligible leader for a replica that is gone. That ends its
 /// eligibility for all partitions, so none may wait for a replica that it still has. See [`hold`] for `lacks`.
 pub fn should_give_up_eligibility(
@@ -129,10 +138,11 @@ pub fn should_give_up_eligibility(
 
 /// Whether a forced election would find a leader for this partition.
 pub fn has_running_replica(view: &ClusterView<'_>, name: &TopicPartition) -> bool {
-    let topics = &view.image().topics;
-    let partition =
-        topics.by_name(&name.topic).and_then(|it| topics.partition(it.id, name.partition));
-    partition.is_some_and(|it| it.replicas().iter().any(|id| view.may_lead(it, *id)))
+    find(view.image(), name).is_some_and(|it| it.replicas().iter().any(|id| view.may_lead(it, *id)))
+}
+
+fn find<'a>(image: &'a Image, name: &TopicPartition) -> Option<&'a Partition> {
+    image.topics.partition(image.topics.by_name(&name.topic)?.id, name.partition)
 }
 
 /// `None` if the broker may never have created the replica.
@@ -184,6 +194,15 @@ mod tests {
         assert_eq!(choices.map(|it| is_lost(&[1], 1, it)), [false, true, true, true]);
         assert_eq!(choices.map(|it| is_lost(&[1], 2, it)), [false, false, false, true]);
         assert_eq!(choices.map(|it| is_lost(&[1, 2], 1, it)), [false; 4]);
+    }
+
+    #[test]
+    fn broker_without_disks_waits_only_for_replicas_that_are_left() {
+        let waits = |empty: &[i32]| {
+            let empty = empty.iter().copied().map(NodeId).collect();
+            hold_without_disks(&cluster(&[1], &[], 3), NodeId(1), &empty).is_some()
+        };
+        assert_eq!([waits(&[1]), waits(&[1, 2]), waits(&[])], [true, false, false]);
     }
 
     #[test]

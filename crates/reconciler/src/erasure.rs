@@ -1,4 +1,4 @@
-//! Restarts after which a node has empty volumes. They wait while that node has the last copy of something.
+//! Starts and restarts with empty volumes. They wait while they would erase the last copy of something.
 
 use crate::metadata::Broker;
 use crate::mutant::mutated;
@@ -57,6 +57,45 @@ pub(crate) fn awaited_broker(seen: &Observed) -> Option<NodeId> {
             && obstacle(seen, *id).is_some()
             && !mutated!(seen, PassesBlockedBrokers)
     })
+}
+
+impl Observed {
+    /// Whether a node is a broker with persistent volumes, and has a claim for none of them.
+    pub fn is_broker_without_claims(&self, id: NodeId) -> bool {
+        let mut claimed = self.volumes(id).into_iter().filter(|it| it.claim.is_some()).peekable();
+        self.roles(id).is_some_and(|it| it.is_broker)
+            // It runs on claims that lack their label.
+            && !self.has_ready_pod(id)
+            && claimed.peek().is_some()
+            && claimed.all(|it| !self.volume_claims.contains(&(id, it.name.clone())))
+    }
+}
+
+/// Whether a broker gets no new claims yet, because Kafka could elect its empty replicas.
+pub(crate) fn waits_for_election(seen: &Observed, id: NodeId) -> bool {
+    let may_lead = match &seen.metadata {
+        Some(_) => seen.broker(id).is_some_and(|it| it.before_empty_start.is_some()),
+        // It could not work now anyway. A controller may be what the quorum lacks.
+        None => {
+            seen.queue.founding == Founding::Done
+                && seen.roles(id).is_some_and(|it| !it.is_controller)
+        }
+    };
+    may_lead && seen.is_broker_without_claims(id)
+}
+
+/// Says how a broker that [waits for an election](waits_for_election) gets its claims.
+pub(crate) fn held_broker(seen: &Observed) -> Option<(Reason, String)> {
+    let mut stopped =
+        seen.nodes().filter(|id| !seen.ending_claims.contains(id) && !seen.is_leaving(*id));
+    let (id, next) =
+        stopped.find_map(|id| Some((id, seen.broker(id)?.before_empty_start.as_ref()?)))?;
+    let message = format!(
+        "Broker {id} has no volume claim. With an empty volume it could lead, and the other replicas would delete their records. \
+         Restore its claim, with the label strimzi.io/cluster. If the volume is lost for good, {next}. See \"A broker's volume is \
+         lost\" in docs/guide/kubernetes.md."
+    );
+    Some((Reason::WaitingForBroker, message))
 }
 
 /// Says that running nodes are about to lose their volumes.

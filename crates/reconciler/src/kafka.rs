@@ -197,6 +197,9 @@ fn state(seen: &Observed, new: &str) -> (Reason, String) {
         );
         return (Reason::WaitingForBroker, message);
     }
+    if let Some(held) = erasure::held_broker(seen) {
+        return held;
+    }
     if let Some(restart) = restarts::status(seen) {
         // Those nodes may be the reason, and only the user can bring them back.
         let is_blocked = restart.0 == Reason::RestartBlocked && !mutated!(seen, HidesLostNodes);
@@ -220,7 +223,8 @@ fn state(seen: &Observed, new: &str) -> (Reason, String) {
         );
         return (Reason::WaitingForBroker, message);
     }
-    if missing.iter().any(|id| auto_fill::may_start(seen, *id)) {
+    if missing.iter().any(|id| auto_fill::may_start(seen, *id) && pools::may_get_claims(seen, *id))
+    {
         return (
             Reason::WaitingForBroker,
             format!("The pods of nodes [{}] are being created.", join(&missing)),
@@ -336,6 +340,7 @@ fn own_warnings(seen: &Observed) -> Vec<Warning> {
     warnings.extend(erasure::empty_broker(seen));
     warnings.extend(settings::invalid(seen));
     warnings.extend(settings::warning(seen));
+    warnings.extend(settings::waiting_policy(seen));
     warnings.extend(volumes::foreign_cordons(seen));
     let mut warn = |reason, message: String| warnings.push(Warning { reason, message });
     // The operator's own restarts are no reason to warn.

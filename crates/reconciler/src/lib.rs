@@ -48,6 +48,8 @@ mod recovery;
 mod removal;
 mod request;
 mod restarts;
+#[cfg(test)]
+mod retention_search;
 mod settings;
 mod shape;
 mod status;

@@ -41,6 +41,8 @@ pub struct Broker {
     pub offline_partition: Option<String>,
     /// One of its partitions that has no other replica in sync.
     pub only_copy: Option<String>,
+    /// What has to happen before it may start with empty volumes. Only a broker without claims has this.
+    pub before_empty_start: Option<String>,
     /// Whether a reassignment moves a replica to it or away from it.
     pub has_moves: bool,
     /// The ids of the JBOD volumes that its setting `cordoned.log.dirs` names.

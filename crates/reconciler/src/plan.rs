@@ -175,7 +175,7 @@ fn changes(seen: &Observed) -> Vec<Change> {
         changes.extend(restarts::changes(seen).into_iter().flat_map(|it| claims_first(seen, it)));
         let is_due = |id: &NodeId| {
             !seen.is_leaving(*id)
-                && !voters::waits_for_log(seen, *id)
+                && pools::may_get_claims(seen, *id)
                 && !mutated!(seen, ProvidesOnce)
         };
         changes.extend(seen.unprovided.iter().copied().filter(is_due).map(Change::ProvidePod));

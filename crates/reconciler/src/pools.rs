@@ -8,7 +8,9 @@ use crate::queue::{Founding, QueuedRebalance, Removal};
 use crate::reason::{Reason, Warning};
 use crate::request::join;
 use crate::status::{PoolStatus, offline};
-use crate::{auto_drain, auto_fill, limits, listeners, removal, restarts, shape, volumes, voters};
+use crate::{
+    auto_drain, auto_fill, erasure, limits, listeners, removal, restarts, shape, volumes, voters,
+};
 use quorate_base::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -283,5 +285,10 @@ pub(crate) fn may_start(seen: &Observed, id: NodeId) -> bool {
         && volumes::may_start(seen, id)
         && auto_fill::may_start(seen, id)
         && !seen.ending_claims.contains(&id)
-        && !voters::waits_for_log(seen, id)
+        && may_get_claims(seen, id)
+}
+
+/// Whether a node may get new, empty claims for those that it lacks.
+pub(crate) fn may_get_claims(seen: &Observed, id: NodeId) -> bool {
+    !voters::waits_for_log(seen, id) && !erasure::waits_for_election(seen, id)
 }

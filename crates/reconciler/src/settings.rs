@@ -88,6 +88,16 @@ pub(crate) fn warning(seen: &Observed) -> Option<Warning> {
         .then_some(Warning { reason: Reason::WaitingForBroker, message })
 }
 
+/// Says that brokers do not delete old records yet, although the spec wants that.
+pub(crate) fn waiting_policy(seen: &Observed) -> Option<Warning> {
+    let message = format!(
+        "The new {POLICY} applies when all nodes are restarted, and Kafka has accepted the retention."
+    );
+    (seen.queue.settings.contains(POLICY)
+        && must_wait(seen, &seen.metadata.as_ref()?.settings, POLICY))
+    .then_some(Warning { reason: Reason::Reconfiguring, message })
+}
+
 /// One change for each setting, so that Kafka's refusal of one does not block the others.
 pub(crate) fn changes(seen: &Observed) -> impl Iterator<Item = Change> + '_ {
     let metadata = seen.metadata.as_ref();

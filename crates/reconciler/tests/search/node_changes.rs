@@ -116,6 +116,7 @@ fn deletion_of_records_begins_only_after_the_roll() {
         world.when(|it| it.truth.spec.dynamic_settings = policy(value));
         assert_eq!(world.metadata().settings, policy("compact"));
     }
+    says(warning(&world.kafka().warnings, Reason::Reconfiguring), "log.cleanup.policy");
     world.repair_node(0);
     assert_eq!(world.metadata().settings, policy("delete"));
 }

@@ -1,7 +1,7 @@
 //! Some of a cluster's objects are missing, because an administrator has deleted them, or restores them one by one.
 
 use crate::adoption::{adopt, adopted};
-use crate::script::{running, says};
+use crate::script::{running, says, warning};
 use crate::world::UserAction::{DeleteQueue, Reconfigure, RestorePools};
 use crate::world::{CONTROLLERS, LAST, POOL, Scenario, World, pool};
 use quorate_base::NodeId;
@@ -144,6 +144,29 @@ fn static_voters_get_no_empty_volumes_without_a_leader() {
     let gives_claims = |it: &Change| matches!(it, Change::CreatePod(_) | Change::ProvidePod(_));
     assert!(!done.changes.iter().any(gives_claims), "they would begin a new log: {done:?}");
     says(&world.kafka().message, "Controllers [10,11,12] have no volume claim");
+}
+
+#[test]
+fn broker_that_could_lead_gets_no_empty_volume() {
+    let (mut world, id) = (with_controllers(3), NodeId(0));
+    world.lose_pods(&[0]);
+    world.forget_claims(id);
+    world.when(|it| it.is_cut_off = true);
+    assert!(!world.truth.claims.contains(&id), "nothing tells whether it could lead");
+    says(&world.kafka().message, "No active controller");
+
+    world.broker(id).before_empty_start = Some("elect other replicas of t-0".to_owned());
+    world.when(|it| it.is_cut_off = false);
+    assert!(!world.truth.claims.contains(&id));
+    says(&world.kafka().message, "elect other replicas of t-0");
+    world.when(|it| it.broker(id).before_empty_start = None).at(&Change::CreatePod(id));
+}
+
+#[test]
+fn running_broker_with_an_empty_volume_is_reported() {
+    let mut world = with_controllers(3);
+    world.when(|it| it.metadata().empty_broker = Some("broker 0 is empty".to_owned()));
+    says(warning(&world.kafka().warnings, Reason::ClaimsDeleted), "broker 0 is empty");
 }
 
 #[test]
