@@ -136,7 +136,7 @@ pub async fn apply(
             create(place, snapshot, objects).await
         }
         Change::CreatePod(node) => {
-            let objects = snapshot.spec(place).node(*node);
+            let objects = snapshot.spec(place).objects_for_start(*node, &snapshot.claims);
             create(
                 place,
                 snapshot,

@@ -156,6 +156,13 @@ impl ClusterSpec<'_> {
         Volume::is_name(volume).then(|| (id, volume.to_owned()))
     }
 
+    /// What a node without a pod needs. A claim that the plan has seen may be gone by now. Only the next plan may replace it.
+    pub fn objects_for_start(&self, id: NodeId, claims: &Claims) -> Option<Vec<Value>> {
+        let mut objects = self.node(id)?;
+        objects.retain(|it| it["kind"] != "PersistentVolumeClaim" || stored(it, claims).is_none());
+        Some(objects)
+    }
+
     /// The cluster id of most claims. Some may come from a backup of an earlier cluster, so those of the pools' nodes come first.
     pub fn id_of_claims(&self, claims: &Claims) -> Option<String> {
         let mut counts: BTreeMap<&str, (usize, usize)> = BTreeMap::new();
@@ -280,6 +287,20 @@ mod tests {
             assert_eq!(new.id_of_claims(&stored_claims(old, end)), None);
         };
         with_cluster(|_, _| {}, check);
+    }
+
+    #[test]
+    fn start_creates_only_the_claims_that_the_plan_has_missed() {
+        let created = with_cluster(
+            |_, _| {},
+            |cluster| {
+                [Claims::new(), stored_claims(cluster, |_| {})].map(|seen| {
+                    let objects = cluster.objects_for_start(NodeId(0), &seen).unwrap();
+                    objects.iter().filter(|it| it["kind"] == "PersistentVolumeClaim").count()
+                })
+            },
+        );
+        assert_eq!(created, [1, 0]);
     }
 
     #[test]

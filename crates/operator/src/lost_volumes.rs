@@ -21,14 +21,19 @@ fn advice(hold: Hold) -> String {
     match hold {
         Hold::UntilFenced => "wait until Kafka has fenced it".to_owned(),
         Hold::UntilReturn(others, partitions) => format!(
-            "start broker {}, which may have all records. Only if that volume is lost too, elect other replicas of {}",
+            "start broker {}, which may have all records. Only if that volume is lost too, {}",
             Vec::from_iter(others.iter().map(NodeId::to_string)).join(" or "),
-            names(&partitions)
+            election(&partitions)
         ),
-        Hold::UntilElection(partitions) => {
-            format!("elect other replicas of {}", names(&partitions))
-        }
+        Hold::UntilElection(partitions) => election(&partitions),
     }
+}
+
+fn election(partitions: &[TopicPartition]) -> String {
+    format!(
+        "elect other replicas of {}. That takes the first running replica, not the longest, so compare them first",
+        names(partitions)
+    )
 }
 
 fn names(partitions: &[TopicPartition]) -> String {

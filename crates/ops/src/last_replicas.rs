@@ -84,7 +84,21 @@ pub fn hold(
     is_settled: bool,
     lacks: impl Fn(&TopicPartition, Uuid) -> bool,
 ) -> Option<Hold> {
-    let image = view.image();
+    let elects_any = |name: &TopicPartition| {
+        let topic = view.image().topics.by_name(&name.topic);
+        topic.is_some_and(|it| view.topic_rules(it).unclean_election)
+    };
+    hold_with(view.image(), broker, is_settled, lacks, elects_any)
+}
+
+/// `elects_any` says whether a partition may get an unclean election.
+fn hold_with(
+    image: &Image,
+    broker: NodeId,
+    is_settled: bool,
+    lacks: impl Fn(&TopicPartition, Uuid) -> bool,
+    elects_any: impl Fn(&TopicPartition) -> bool,
+) -> Option<Hold> {
     let is_fenced = image.cluster.broker(broker).is_none_or(|it| it.fenced);
     let mut by_others = BTreeMap::<BTreeSet<NodeId>, Vec<_>>::new();
     for (name, it) in replicas(image, broker).filter(|(_, it)| it.replicas().len() > 1) {
@@ -93,8 +107,7 @@ pub fn hold(
             Some(_) => it.isr().contains(&broker),
             None => complete().chain(it.last_known_elr()).any(|id| *id == broker),
         };
-        let topic = image.topics.by_name(&name.topic);
-        let takes_any = topic.is_some_and(|it| view.topic_rules(it).unclean_election);
+        let takes_any = elects_any(&name);
         let may_lead = is_next || takes_any && (it.leader().is_none() || !is_settled);
         if !may_lead || !directory(it, broker).is_some_and(|it| lacks(&name, it)) {
             continue;
@@ -116,9 +129,15 @@ pub fn hold(
 /// The [`hold`] of one of the `empty` brokers, which have lost all their disks. A partition that only they had has nothing left to lose.
 pub fn hold_without_disks(image: &Image, broker: NodeId, empty: &BTreeSet<NodeId>) -> Option<Hold> {
     let has_copy = |it: &Partition| it.replicas().iter().any(|id| !empty.contains(id));
-    let config = Default::default();
-    hold(&ClusterView::new(image, &config), *empty.get(&broker)?, true, |name, _| {
-        find(image, name).is_some_and(has_copy)
+    let lacks = |name: &TopicPartition, _| find(image, name).is_some_and(has_copy);
+    // The user may force an election at any time, and that takes any running replica.
+    let is_forced = |_: &TopicPartition| true;
+    Some(match hold_with(image, *empty.get(&broker)?, true, lacks, is_forced)? {
+        Hold::UntilReturn(others, partitions) if others.is_subset(empty) => {
+            Hold::UntilElection(partitions)
+        }
+        Hold::UntilReturn(others, partitions) => Hold::UntilReturn(&others - empty, partitions),
+        other => other,
     })
 }
 
@@ -203,6 +222,15 @@ mod tests {
             hold_without_disks(&cluster(&[1], &[], 3), NodeId(1), &empty).is_some()
         };
         assert_eq!([waits(&[1]), waits(&[1, 2]), waits(&[])], [true, false, false]);
+    }
+
+    #[test]
+    fn broker_without_disks_cannot_win_a_forced_election() {
+        let waits = |running| {
+            hold_without_disks(&cluster(&[2], &[], running), NodeId(1), &[NodeId(1)].into())
+                .is_some()
+        };
+        assert_eq!([waits(3), waits(2)], [true, false]);
     }
 
     #[test]
