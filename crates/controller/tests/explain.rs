@@ -553,25 +553,30 @@ fn recovery_explains_only_what_it_changes() {
     assert_eq!(causes, ["broker 1 was fenced", "the quorum was recovered"]);
 }
 
+fn without_leader(desk: Desk, isr: Vec<i32>, last_known_elr: Option<Vec<i32>>) -> String {
+    let mut told = Told::new(desk, Scope::Topic("foo".into()));
+    let topic_id = told.desk.image.topics.by_name("foo").expect("it exists").id;
+    let change = PartitionChangeRecord { topic_id, partition_id: 0, ..Default::default() };
+    told.apply(PartitionChangeRecord { leader: -1, isr: Some(isr), last_known_elr, ..change });
+    told.chronicle.pause();
+    let topic = told.chronicle.image().topics.by_name("foo").expect("it exists");
+    let explained = explain(&told.chronicle, &ControllerConfig::default(), topic, 0);
+    format!("{:?}", explained.expect("it exists").lines())
+}
+
 #[test]
 fn running_replica_that_does_not_lead_may_be_empty() {
     for (desk, isr, last) in [(plain(), vec![2], None), (with_elr(), vec![], Some(vec![2]))] {
-        let mut told = Told::new(desk, Scope::Topic("foo".into()));
-        let topic_id = told.desk.image.topics.by_name("foo").expect("it exists").id;
-        let change = PartitionChangeRecord { topic_id, partition_id: 0, ..Default::default() };
-        told.apply(PartitionChangeRecord {
-            leader: -1,
-            isr: Some(isr),
-            last_known_elr: last,
-            ..change
-        });
-        told.chronicle.pause();
-        let topic = told.chronicle.image().topics.by_name("foo").expect("it exists");
-        let explained = explain(&told.chronicle, &ControllerConfig::default(), topic, 0);
-        let text = format!("{:?}", explained.expect("it exists").lines());
+        let text = without_leader(desk, isr, last);
         assert!(
             text.contains("broker 2 may have a new disk") && !text.contains("no single"),
             "{text}"
         );
     }
+}
+
+#[test]
+fn partition_without_eligible_replicas_warns_of_a_forced_election() {
+    let text = without_leader(with_elr(), vec![], None);
+    assert!(text.contains("no replica is known to be complete"), "{text}");
 }

@@ -4,7 +4,7 @@
 use crate::what_if::TopicPartition;
 use quorate_base::{NodeId, Uuid};
 use quorate_controller::cluster_view::ClusterView;
-use quorate_metadata::{Image, Partition};
+use quorate_metadata::{ConfigResource, ConfigResourceKind, Image, Partition};
 use std::collections::{BTreeMap, BTreeSet};
 
 fn replicas(image: &Image, broker: NodeId) -> impl Iterator<Item = (TopicPartition, &Partition)> {
@@ -32,6 +32,23 @@ pub(crate) fn recreated_partition(image: &Image) -> Option<(NodeId, TopicPartiti
         let topic = image.topics.by_id(topic)?.name.to_string();
         Some((*broker, TopicPartition { topic, partition: index }))
     })
+}
+
+/// Fails if a change of this resource's `min.insync.replicas` would leave a partition offline for good. Any such change clears the
+/// eligible leader replicas and the last leader (KIP-966).
+pub fn check_min_isr_may_change(image: &Image, resource: &ConfigResource) -> Result<(), String> {
+    let mut offline = image.topics.leaderless(Default::default());
+    let waiting = offline.find(|it| {
+        (resource.kind != ConfigResourceKind::Topic || *it.name == resource.name)
+            && it.partition.isr().is_empty()
+            && !(it.partition.elr().is_empty() && it.partition.last_known_elr().is_empty())
+    });
+    let Some(it) = waiting else { return Ok(()) };
+    Err(format!(
+        "partitions such as {}-{} have no leader. After a change of min.insync.replicas, Kafka no longer knows which of their replicas \
+         are complete, and elects none. Start their brokers first",
+        it.name, it.index
+    ))
 }
 
 /// One of the log directories for a broker's next start.

@@ -1,6 +1,7 @@
 //! Which requests restore the metadata before a change, and which parts of it nobody can restore.
 
 use crate::changes::{different, quota_key};
+use crate::last_replicas::check_min_isr_may_change;
 use crate::names::{self, printable};
 use quorate_base::{NodeId, Uuid};
 use quorate_metadata::{
@@ -329,6 +330,9 @@ impl Plan {
             self.changes_durability |= restored.iter().any(|(name, _)| {
                 ["unclean.leader.election.enable", "min.insync.replicas"].contains(&name.as_str())
             });
+            if restored.iter().any(|(name, _)| name.as_str() == "min.insync.replicas") {
+                self.obstacles.extend(check_min_isr_may_change(images.now, resource).err());
+            }
             let config = |(name, value): &(Str, Option<Str>)| AlterableConfig {
                 name: name.into(),
                 config_operation: if value.is_some() { SET } else { DELETE },

@@ -1,10 +1,12 @@
-//! Undoing large reassignments.
+//! Undoing changes that affect partitions.
 
 use quorate_base::Uuid;
 use quorate_metadata::Image;
 use quorate_ops::undo::Plan;
 use quorate_protocol::AnyRequest;
-use quorate_protocol::records::{PartitionRecord, RegisterBrokerRecord, TopicRecord};
+use quorate_protocol::records::{
+    ConfigRecord, PartitionChangeRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord,
+};
 
 const PARTITIONS: usize = 10_001;
 
@@ -41,4 +43,33 @@ fn large_reassignment_is_undone_in_parts_and_followed() {
     assert!(sizes.len() > 1 && sizes.iter().sum::<usize>() == PARTITIONS, "{sizes:?}");
     let moving = [with_replicas(&[1, 2], &[2]), before].map(|it| plan.still_moving(&it).len());
     assert_eq!(moving, [PARTITIONS, 0]);
+}
+
+#[test]
+fn min_insync_replicas_stays_while_a_partition_waits_for_an_eligible_replica() {
+    for (resource_type, name) in [(2, "t"), (4, "")] {
+        let before = with_replicas(&[1, 2], &[]);
+        let mut after = before.clone();
+        let setting = ConfigRecord {
+            resource_type,
+            resource_name: name.into(),
+            name: "min.insync.replicas".into(),
+            value: Some("2".into()),
+            ..Default::default()
+        };
+        after.apply(&setting.into()).unwrap();
+        let mut offline = after.clone();
+        let outage = PartitionChangeRecord {
+            topic_id: Uuid([7; 16]),
+            partition_id: 0,
+            leader: -1,
+            isr: Some(vec![]),
+            eligible_leader_replicas: Some(vec![1]),
+            ..Default::default()
+        };
+        offline.apply(&outage.into()).unwrap();
+        let obstacles =
+            [&after, &offline].map(|now| Plan::new(&before, &after, now, None).obstacles.len());
+        assert_eq!(obstacles, [0, 1]);
+    }
 }

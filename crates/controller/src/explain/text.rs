@@ -228,6 +228,11 @@ impl Explanation {
             );
             lines.push(("warning", warning));
         }
+        if last.is_empty() && self.replicas.len() > 1 {
+            let warning = "no replica is known to be complete, as after a change of min.insync.replicas during the outage. Those that were \
+                           in sync last probably are. Before you force an election, stop the others: it takes the first one that runs";
+            lines.push(("warning", warning.to_owned()));
+        }
         let last = self.partition.last_known_elr();
         if !last.is_empty() {
             lines.push(("last leader", list(last)));
