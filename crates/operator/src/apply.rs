@@ -7,6 +7,7 @@ use crate::objects::{
 };
 use crate::observe::{Place, Snapshot};
 use crate::specs::is_template;
+use crate::voter_checks::Absence;
 use crate::{balancer, claims, exposure, kafka_requests, ownership, progress};
 use k8s_openapi::api::core::v1::{ConfigMap, Pod};
 use k8s_openapi::jiff::Timestamp;
@@ -124,11 +125,15 @@ pub async fn apply(
         | Change::SetMetadataVersion(_) => {
             let kafka = snapshot.running.clone().ok_or("no active controller responds")?;
             let (brokers, change) = (snapshot.pods.brokers(), change.clone());
+            let controllers = snapshot.pods.controllers();
             let sent = tokio::task::spawn_blocking(move || {
-                kafka_requests::send(&kafka, &brokers, &change)
+                if let Change::RemoveVoter(id, _) = change {
+                    kafka.check_absence(&controllers, id, Absence::Removal)?;
+                }
+                kafka_requests::send(&kafka, &brokers, &change).map_err(|error| error.to_string())
             })
             .await;
-            sent.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
+            sent.map_err(|error| error.to_string())?
         }
         Change::Adoption(step) => crate::strimzi::apply(place, snapshot, step).await,
         Change::CreateServices => {

@@ -101,7 +101,7 @@ async fn pass(
         let read = spawn_blocking(move || {
             let now_ms = Timestamp::now().as_millisecond();
             let running =
-                credentials.and_then(|it| reader.read(controllers, &addresses, &it, now_ms));
+                credentials.and_then(|it| reader.read(&controllers, &addresses, &it, now_ms));
             running.inspect_err(|why| debug!("no metadata: {why}"))
         });
         let running = read.await.map_err(|error| error.to_string())?;

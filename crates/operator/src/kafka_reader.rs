@@ -5,6 +5,7 @@
 
 use crate::credentials::Credentials;
 use crate::replicas::Replicas;
+use crate::voter_checks::Absence;
 use quorate_base::NodeId;
 use quorate_client::{
     LiveImage, LiveOptions, Options, Progress, Quorum as Controllers, controller_addresses,
@@ -60,7 +61,7 @@ impl KafkaReader {
     /// Looks at the cluster. The brokers are asked for the controllers only if no controller has an address.
     pub fn read(
         &mut self,
-        controllers: Vec<String>,
+        controllers: &BTreeMap<NodeId, String>,
         brokers: &[String],
         Credentials { revision, options }: &Credentials,
         now_ms: i64,
@@ -68,7 +69,7 @@ impl KafkaReader {
         let controllers = match (controllers.is_empty(), brokers.is_empty()) {
             (true, true) => return Err("no pod has an address".to_owned()),
             (true, false) => controller_addresses(brokers, options),
-            (false, _) => controllers,
+            (false, _) => controllers.values().cloned().collect(),
         };
         let described = Controllers::new(controllers.clone(), options.clone(), PATIENCE).describe();
         let mut described = described.map_err(|error| error.to_string())?;
@@ -121,6 +122,7 @@ impl RunningKafka {
     /// Checks that these brokers may stop together, and that each voter among them may stop alone. The error says why not.
     pub fn may_stop(
         &self,
+        controllers: &BTreeMap<NodeId, String>,
         nodes: &BTreeSet<NodeId>,
         min_insync_replicas: i32,
     ) -> Result<(), String> {
@@ -129,6 +131,7 @@ impl RunningKafka {
             may_stop(&self.quorum, *voter, true).map_err(|_| {
                 format!("the quorum would have no majority without controller {voter}")
             })?;
+            self.check_absence(controllers, *voter, Absence::Restart)?;
         }
         may_stop_brokers(&self.image, min_insync_replicas, &Vec::from_iter(nodes.iter().copied()))
     }

@@ -56,6 +56,7 @@ mod user_requests;
 mod user_secrets;
 mod user_settings;
 mod users;
+mod voter_checks;
 mod watch;
 
 pub use client::connect;

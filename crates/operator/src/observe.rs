@@ -356,7 +356,7 @@ async fn processes(
     let cluster = place.cluster.clone();
     let reading = tokio::task::spawn_blocking(move || {
         let running = credentials
-            .and_then(|it| reader.read(controllers, &brokers, &it, now_ms))
+            .and_then(|it| reader.read(&controllers, &brokers, &it, now_ms))
             .inspect_err(|why| reader.report(&cluster, why))
             .ok();
         drop(reader);
@@ -365,8 +365,9 @@ async fn processes(
             lost_volumes::observe(&running.image, &mut seen);
             let too_old = running.add_details(&mut seen, &addresses, DISKS_PATIENCE);
             for nodes in stop_questions(&seen) {
-                let verdict =
-                    too_old.clone().map_or_else(|| running.may_stop(&nodes, min_isr), Err);
+                let verdict = too_old
+                    .clone()
+                    .map_or_else(|| running.may_stop(&controllers, &nodes, min_isr), Err);
                 seen.may_stop.insert(nodes, verdict);
             }
         }

@@ -76,8 +76,11 @@ impl Pods {
     }
 
     /// `host:port` of the controllers that can respond.
-    pub fn controllers(&self) -> Vec<String> {
-        self.nodes.values().filter_map(|pod| address(pod, CONTROL_PLANE)).collect()
+    pub fn controllers(&self) -> BTreeMap<NodeId, String> {
+        self.nodes
+            .iter()
+            .filter_map(|(id, pod)| Some((*id, address(pod, CONTROL_PLANE)?)))
+            .collect()
     }
 }
 

@@ -3,5 +3,6 @@
 
 pub mod next_start;
 pub mod observe;
-pub mod questions;
 pub(crate) mod stop_checks;
+
+pub use quorate_questions as questions;

@@ -1,6 +1,7 @@
-//! Sends Quorate-specific queries to controllers ([`quorate_ops::report`]).
+//! Sends Quorate-specific queries to controllers ([`quorate_ops::report`]). The commands, `/safe-to-stop` and the operator share this.
+//! These functions block.
+#![forbid(unsafe_code)]
 
-use crate::driver::clock::wall_ms;
 use quorate_base::NodeId;
 use quorate_client::{Connection, Options};
 use quorate_ops::calls::{FailedCalls, can_elect, can_rejoin, electors};
@@ -15,7 +16,7 @@ use quorate_ops::{Controller, ObservedQuorum, majority, stop_controller};
 use quorate_protocol::messages::DescribeConfigsRequest;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 /// How long a single controller may take. The commands continue without it.
 pub const TIMEOUT: Duration = Duration::from_secs(5);
@@ -38,14 +39,15 @@ pub fn ask<T: DeserializeOwned>(
 }
 
 /// A controller's report.
-pub(super) fn report(connection: &mut Connection) -> Result<TimedReport, String> {
+pub fn report(connection: &mut Connection) -> Result<TimedReport, String> {
+    let wall_ms = || UNIX_EPOCH.elapsed().map_or(0, |it| it.as_millis() as i64);
     let asked_ms = wall_ms();
     let report = ask(connection, Question::Report)?;
     Ok(TimedReport { report, asked_ms, received_ms: wall_ms() })
 }
 
 /// Why the running controller `from` cannot call this voter. `None` if it can, or does not say.
-pub(super) fn failed_call(
+pub fn failed_call(
     observed: &ObservedQuorum,
     client: &Options,
     from: NodeId,
