@@ -4,6 +4,7 @@
 //! and clients can change over in any order. Nothing outlasts its authority, and everything is issued again when that is renewed.
 
 use crate::certificate::{Certificate, Key, store};
+use crate::identities::trusted;
 use crate::objects::{annotation, is_set};
 use crate::secrets::{Content, FORCE_RENEW, Secrets, file, password, random};
 use rcgen::{
@@ -108,8 +109,12 @@ impl Purpose {
         let (mut parameters, key, generation) = match old {
             None => {
                 let number = key.and_then(|it| annotation(it, KEY_GENERATION)).unwrap_or("0");
-                let parameters = named(Some(ORGANIZATION), &format!("{} v{number}", self.name()));
-                (parameters, parse_key(&key_name, key.and_then(|it| file(it, KEY)))?, 0)
+                let new = named(Some(ORGANIZATION), &format!("{} v{number}", self.name()));
+                let key = parse_key(&key_name, key.and_then(|it| file(it, KEY)))?;
+                let mut known =
+                    Certificate::all(trusted(cluster, self, secrets).unwrap_or_default());
+                let deleted = known.find(|it| it.public_key == key.der_bytes());
+                (deleted.as_ref().map_or(new, same_as), key, 0)
             }
             Some(secret) => {
                 let authority = self.load(cluster, kafka, secrets)?;
@@ -119,7 +124,7 @@ impl Purpose {
                 }
                 let generation =
                     authority.generation.parse().map_or(1, |it: u32| it.wrapping_add(1));
-                (authority.parameters(), key, generation)
+                (same_as(&authority.certificate), key, generation)
             }
         };
         parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
@@ -192,16 +197,6 @@ impl Authority<'_> {
         Ok(key)
     }
 
-    /// The name and the key id, which a renewal keeps, and which each issued certificate repeats.
-    fn parameters(&self) -> CertificateParams {
-        let mut parameters = CertificateParams::default();
-        parameters.distinguished_name = self.certificate.name.clone();
-        if let Some(id) = &self.certificate.key_id {
-            parameters.key_identifier_method = KeyIdMethod::PreSpecified(id.clone());
-        }
-        parameters
-    }
-
     /// Whether a certificate comes from this authority, and a new one is not due or would end no later.
     pub fn keeps(&self, issued: &Certificate, now: u64) -> bool {
         let is_due = issued.ends <= now + self.periods[1] && issued.ends < self.certificate.ends;
@@ -221,16 +216,30 @@ impl Authority<'_> {
             parameters.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
         }
         let key = KeyPair::generate().map_err(text)?;
-        let issuer = Issuer::new(self.parameters(), self.key()?);
+        let issuer = Issuer::new(same_as(&self.certificate), self.key()?);
         let pem = parameters.signed_by(&key, &issuer).map_err(text)?.pem();
-        if !Certificate::first(&pem).is_some_and(|it| it.is_issued_by(&self.certificate)) {
-            return Err(format!(
-                "the name of the authority in {}-cert repeats an attribute, or has a rare encoding. That is not supported",
-                self.key_secret
-            ));
+        let secret = &self.key_secret;
+        let issued = Certificate::first(&pem).filter(|it| it.is_issued_by(&self.certificate)).ok_or_else(|| {
+            format!("the name of the authority in {secret}-cert repeats an attribute, or has a rare encoding. That is not supported")
+        })?;
+        // An authority that has expired is renewed or reported elsewhere.
+        if is_internal && ends > now {
+            issued.verify(&self.certificate, now).map_err(|why| {
+                format!("nodes would refuse certificates from the authority in {secret}-cert: {why}. Put the former one back, or use another one")
+            })?;
         }
         Ok([pem, key.serialize_pem()])
     }
+}
+
+/// The name and the key id of an authority, which a renewal keeps, and which each issued certificate repeats.
+fn same_as(authority: &Certificate) -> CertificateParams {
+    let mut parameters = CertificateParams::default();
+    parameters.distinguished_name = authority.name.clone();
+    if let Some(id) = &authority.key_id {
+        parameters.key_identifier_method = KeyIdMethod::PreSpecified(id.clone());
+    }
+    parameters
 }
 
 fn parse_key(secret: &str, pem: Option<&str>) -> Result<Key, String> {

@@ -4,13 +4,17 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use p12_keystore::{KeyStore, KeyStoreEntry, PrivateKey, PrivateKeyChain};
 use rcgen::{DistinguishedName, DnType, DnValue, PublicKeyData, SignatureAlgorithm, SigningKey};
-use rustls::SignatureScheme;
-use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{PrivateKeyDer, UnixTime};
+use rustls::server::WebPkiClientVerifier;
+use rustls::{RootCertStore, SignatureScheme};
 use std::net::IpAddr;
+use std::time::Duration;
 use x509_parser::der_parser::asn1_rs::Tag;
 use x509_parser::pem::Pem;
-use x509_parser::prelude::{FromDer, GeneralName, ParsedExtension, SubjectPublicKeyInfo, X509Name};
+use x509_parser::prelude::{
+    FromDer, GeneralName, ParsedExtension, SubjectPublicKeyInfo, X509Name, X509Version,
+};
 
 /// The password of a store is random, and is in the same Secret. More iterations would protect nothing.
 const STORE_ITERATIONS: u32 = 2048;
@@ -23,6 +27,7 @@ pub struct Certificate {
     issuer: Vec<u8>,
     issuer_key_id: Option<Vec<u8>>,
     hosts: Vec<String>,
+    may_issue: bool,
     /// The subject, as far as it can be written again.
     pub name: DistinguishedName,
     /// The public key, without its algorithm.
@@ -53,6 +58,7 @@ impl Certificate {
             issuer: parsed.issuer().as_raw().to_vec(),
             issuer_key_id: None,
             hosts: Vec::new(),
+            may_issue: parsed.is_ca() || parsed.version() == X509Version::V1,
             name: name(parsed.subject()),
             public_key: parsed.public_key().subject_public_key.data.to_vec(),
             key_id: None,
@@ -85,9 +91,31 @@ impl Certificate {
         self.issuer == authority.subject && ids.is_none_or(|(named, own)| named == own)
     }
 
+    /// Fails if a node that trusts this authority would refuse it. `now` is in seconds since 1970.
+    pub fn verify(&self, authority: &Certificate, now: u64) -> Result<(), String> {
+        if !authority.may_issue {
+            return Err("it lacks the basic constraint CA:TRUE".to_owned());
+        }
+        let mut roots = RootCertStore::empty();
+        roots.add(authority.der[..].into()).map_err(|it| it.to_string())?;
+        let provider = rustls::crypto::ring::default_provider();
+        let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), provider.into())
+            .build()
+            .map_err(|it| it.to_string())?;
+        let now = UnixTime::since_unix_epoch(Duration::from_secs(now));
+        verifier
+            .verify_client_cert(&self.der[..].into(), &[], now)
+            .map(drop)
+            .map_err(|it| it.to_string())
+    }
+
     /// Whether both accept the same certificates. One may be a renewal of the other.
     pub fn is_same_authority(&self, other: &Certificate) -> bool {
-        self.subject == other.subject && self.public_key == other.public_key
+        // Java finds an issuer by the id of its key.
+        let ids = self.key_id.as_ref().zip(other.key_id.as_ref());
+        self.subject == other.subject
+            && self.public_key == other.public_key
+            && ids.is_none_or(|(one, two)| one == two)
     }
 
     /// Whether it is valid for this DNS name or IP address.

@@ -117,12 +117,16 @@ impl ClusterSpec<'_> {
             return Ok(due);
         }
         let identities = self.identities();
+        let authority = Purpose::Cluster.load(self.name, self.kafka, self.secrets)?;
         // Whether the pods trust an authority shows only after the bundle has it.
         if let Some(bundle) = self.next_trust_bundle(&identities, kept.filter(|_| fault.is_some()))
         {
+            // Controllers read the bundle while they run, so an unusable authority must not replace a good one there.
+            for it in &identities {
+                authority.issue(&it.common_name, &it.hosts, now)?;
+            }
             return Ok(vec![bundle]);
         }
-        let authority = Purpose::Cluster.load(self.name, self.kafka, self.secrets)?;
         for identity in &identities {
             due.extend(self.next_certificate(identity, &authority, now)?);
         }
@@ -286,6 +290,7 @@ mod tests {
     use super::*;
     use crate::manifests::tests::{settle, with_cluster};
     use crate::objects::CERTIFICATE_END;
+    use rcgen::CertificateParams;
     use serde_json::Value;
 
     /// The pods of the broker and of a controller.
@@ -415,6 +420,70 @@ mod tests {
             assert_eq!(clients(&secrets), clients(cluster.secrets));
         };
         with_cluster(|_, _| {}, check);
+    }
+
+    /// Another tool has made the certificate of the cluster's authority again, with the same key.
+    fn with_remade_authority(
+        cluster: &ClusterSpec<'_>,
+        edit: fn(&mut CertificateParams),
+    ) -> Secrets {
+        let mut secrets = cluster.secrets.clone();
+        let key = Key::parse(file(&secrets["my-cluster-ca"], "ca.key").unwrap()).unwrap();
+        let mut parameters = CertificateParams::default();
+        parameters.distinguished_name = cluster.trusted(Purpose::Cluster).remove(0).name;
+        parameters.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+        edit(&mut parameters);
+        let pem = parameters.self_signed(&key).unwrap().pem();
+        let content = Content::new("my-cluster-ca-cert".into()).with("ca.crt", pem);
+        secrets.insert(content.name.clone(), content.into_secret(None));
+        secrets
+    }
+
+    fn other_key_id(it: &mut CertificateParams) {
+        it.key_identifier_method = rcgen::KeyIdMethod::PreSpecified(vec![7; 20]);
+    }
+
+    #[test]
+    fn new_key_id_is_trusted_before_it_is_used() {
+        let written = with_cluster(
+            |_, _| {},
+            |it| settle(it, &mut with_remade_authority(it, other_key_id), 1),
+        );
+        assert_eq!(written, ["my-trustbundle"]);
+    }
+
+    #[test]
+    fn deleted_certificate_of_an_authority_keeps_its_key_id() {
+        let check = |cluster: &ClusterSpec<'_>| {
+            let mut secrets = with_remade_authority(cluster, other_key_id);
+            for lost in ["my-trustbundle", "my-cluster-ca-cert"] {
+                secrets.remove(lost);
+                settle(cluster, &mut secrets, 1);
+            }
+            let authority = Purpose::Cluster.load("my", cluster.kafka, &secrets).unwrap();
+            assert_eq!(authority.certificate.key_id, Some(vec![7; 20]));
+        };
+        with_cluster(|_, _| {}, check);
+    }
+
+    #[test]
+    fn unusable_authority_reaches_no_node() {
+        let constrained: fn(&mut CertificateParams) = |it| {
+            let permitted_subtrees = vec![rcgen::GeneralSubtree::DnsName("example.org".into())];
+            it.name_constraints =
+                Some(rcgen::NameConstraints { permitted_subtrees, excluded_subtrees: Vec::new() });
+        };
+        for edit in [constrained, |it| it.is_ca = rcgen::IsCa::ExplicitNoCa] {
+            let why = with_cluster(
+                |_, _| {},
+                |it| {
+                    ClusterSpec { secrets: &with_remade_authority(it, edit), ..it.clone() }
+                        .due_secrets(86_400)
+                        .err()
+                },
+            );
+            assert!(why.is_some_and(|it| it.contains("nodes would refuse")));
+        }
     }
 
     #[test]

@@ -116,7 +116,7 @@ pub async fn misfits(place: &Place, snapshot: &Snapshot, now: u64) -> Result<Vec
     let mut all = BTreeSet::new();
     for purpose in [Purpose::Cluster, Purpose::Clients] {
         let authority = purpose.load(cluster.name, cluster.kafka, cluster.secrets);
-        let issued = authority.and_then(|it| it.issue("test", &[], now));
+        let issued = authority.and_then(|it| it.issue("test", &cluster.hosts("test"), now));
         all.extend(
             issued.err().map(|why| format!("The operator cannot issue certificates: {why}")),
         );

@@ -49,7 +49,8 @@ pub fn invalid_value(settings: &BTreeMap<String, String>, has_quorate: bool) -> 
     /// The message has the value.
     const CHARACTERS_MAX: usize = 500;
     let for_kafka = settings.iter().find_map(|(name, value)| refusal_of_kafka(name, value));
-    let why = for_kafka.or_else(|| has_quorate.then(|| check_for_quorate(settings))?.err())?;
+    let for_all = for_kafka.or_else(|| unusable_cipher_suites(settings));
+    let why = for_all.or_else(|| has_quorate.then(|| check_for_quorate(settings))?.err())?;
     Some(why.chars().take(CHARACTERS_MAX).collect())
 }
 
@@ -61,6 +62,21 @@ fn refusal_of_kafka(name: &str, value: &str) -> Option<String> {
         .map(|it| it.limit)
         .filter(|it| matches!(it, Limit::OneOf(_) | Limit::AllOf(_)));
     Setting { limit: words.unwrap_or(Limit::None), ..*setting }.check(value).err()
+}
+
+/// Strimzi's certificates have RSA keys. An adopted cluster would fail only at their renewal.
+fn unusable_cipher_suites(settings: &BTreeMap<String, String>) -> Option<String> {
+    let get =
+        |name: &str| settings.get(name).filter(|it| !it.trim().is_empty() && !it.contains("${"));
+    let is_enabled = |version| get("ssl.enabled.protocols").is_none_or(|it| it.contains(version));
+    // Only the suites of TLS 1.2 name a kind of key.
+    let works = |suite: &str| match suite.contains("_WITH_") {
+        true => suite.contains("ECDHE_ECDSA") && is_enabled("TLSv1.2"),
+        false => suite.contains("TLS_") && is_enabled("TLSv1.3"),
+    };
+    let why = "ssl.cipher.suites and ssl.enabled.protocols allow no ECDSA key, which this operator's certificates have. Add \
+               TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384 for TLSv1.2, or TLS_AES_256_GCM_SHA384 for TLSv1.3";
+    (!get("ssl.cipher.suites")?.split(',').any(works)).then(|| why.to_owned())
 }
 
 fn check_for_quorate(settings: &BTreeMap<String, String>) -> Result<(), String> {
@@ -143,6 +159,20 @@ mod tests {
         ] {
             let whys = [false, true].map(|it| invalid_value(&one(name, value), it));
             assert_eq!(whys.each_ref().map(Option::is_some), expected, "{name}: {whys:?}");
+        }
+    }
+
+    #[test]
+    fn cipher_suites_must_fit_the_operators_keys() {
+        for (suite, version, is_valid) in [
+            ("TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384", "TLSv1.2,TLSv1.3", false),
+            ("TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384", "TLSv1.2", true),
+            ("TLS_AES_256_GCM_SHA384", "TLSv1.2", false),
+            ("TLS_AES_256_GCM_SHA384", "TLSv1.3", true),
+        ] {
+            let mut settings = one("ssl.cipher.suites", suite);
+            settings.extend(one("ssl.enabled.protocols", version));
+            assert_eq!(invalid_value(&settings, false).is_none(), is_valid, "{settings:?}");
         }
     }
 
