@@ -5,7 +5,7 @@ use crate::authority::{KEY_GENERATION, Purpose};
 use crate::identities::balancer_name;
 use crate::manifests::ClusterSpec;
 use crate::objects::{
-    ADOPTION, BROKER_ROLE, COMPONENT, PAUSE, STRIMZI_REVISION, annotation, is_set, uid,
+    ADOPTION, BROKER_ROLE, COMPONENT, Kind, PAUSE, STRIMZI_REVISION, annotation, is_set, uid,
 };
 use crate::observe::{Place, Snapshot};
 use crate::pods::selector;
@@ -126,12 +126,29 @@ pub async fn misfits(place: &Place, snapshot: &Snapshot, now: u64) -> Result<Vec
             "The setting {name} needs a provider of Strimzi. Write its value instead"
         ));
     }
+    if !seen.strimzi.pods.is_empty() {
+        for kind in [Kind::KafkaTopic, Kind::KafkaUser] {
+            all.extend(never_applied(cluster.kafka, kind, &place.resources(kind).await?));
+        }
+    }
     for (id, pod) in snapshot.pods.nodes.iter().filter(|(id, _)| seen.strimzi.pods.contains(id)) {
         let map = maps.iter().find(|it| it.name_any() == pod.name_any());
         let file = map.and_then(|it| it.data.as_ref()?.get("server.config"));
         all.extend(cluster.misfit(*id, pod, file.map_or("", String::as_str)).err());
     }
     Ok(all.into_iter().collect())
+}
+
+/// Names a topic or user that Strimzi ignores, and that this operator would apply. `kafka` is the spec of the `Kafka` resource.
+fn never_applied(kafka: &Value, kind: Kind, all: &[DynamicObject]) -> Option<String> {
+    let field = if matches!(kind, Kind::KafkaTopic) { "topicOperator" } else { "userOperator" };
+    let first = all.first().filter(|_| kafka["entityOperator"][field].is_null())?;
+    Some(format!(
+        "spec.entityOperator has no {field}, so resources such as {} {} may be out of date. This operator would apply them, also their \
+         deletion. Remove their label strimzi.io/cluster. Or compare each one with Kafka, and then add that field",
+        kind.name(),
+        first.name_any()
+    ))
 }
 
 impl ClusterSpec<'_> {
@@ -225,4 +242,16 @@ pub fn describe(step: &AdoptionStep) -> String {
         AdoptionStep::ReleasePod(id) => format!("give up the pod of node {id}"),
         AdoptionStep::RemoveBalancer => "delete the balancer's pod".to_owned(),
     }
+}
+
+#[cfg(test)]
+#[test]
+fn resources_that_strimzi_ignores_block_the_adoption() {
+    let kafka = json!({ "entityOperator": { "userOperator": {} } });
+    let blocks = |kind: Kind, count| {
+        never_applied(&kafka, kind, &vec![DynamicObject::new("a", &kind.resource()); count])
+            .is_some()
+    };
+    assert!(blocks(Kind::KafkaTopic, 1));
+    assert!(!blocks(Kind::KafkaTopic, 0) && !blocks(Kind::KafkaUser, 1));
 }

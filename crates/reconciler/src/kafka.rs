@@ -138,7 +138,8 @@ fn state(seen: &Observed, new: &str) -> (Reason, String) {
     }
     if seen.spec.is_paused {
         let message = format!(
-            "The operator changes nothing. Remove the annotation {} to resume.",
+            "The operator changes no node. It still applies KafkaTopics and KafkaUsers, unless they are paused too. Remove the annotation \
+             {} to resume.",
             seen.pause_annotation()
         );
         return (Reason::PausedByUser, message);

@@ -94,6 +94,7 @@ fn is_scaling(pool: &NodePool) -> bool {
 pub(crate) fn to_adopt(seen: &Observed) -> Vec<String> {
     let mut all = seen.strimzi.misfits.clone();
     all.extend(seen.unreadable_queue.clone());
+    all.extend(seen.spec.invalid_config.clone());
     let needed = seen.unsupported.ignored.iter().filter(|it| is_needed(it));
     all.extend(seen.unsupported.required.iter().chain(needed).map(|it| {
         format!("This operator does not support {it}. Do without it, and let Strimzi apply that")
@@ -184,7 +185,9 @@ fn removed_with_cordon(seen: &Observed) -> Vec<NodeId> {
 /// What prevents a hand-back. A restart does not: a node that cannot start may be the reason for going back.
 pub(crate) fn to_hand_back(seen: &Observed) -> Vec<String> {
     let (queue, mut all) = (&seen.queue, Vec::new());
-    if queue.static_voters().is_none() {
+    // The queue does not follow an upgrade during a pause.
+    let was_upgraded = seen.metadata.as_ref().is_some_and(|it| !it.quorum.is_static);
+    if queue.static_voters().is_none() || was_upgraded {
         all.push(
             "Strimzi 1.2 runs only static quorums, and this one is dynamic. Keep it here".into(),
         );

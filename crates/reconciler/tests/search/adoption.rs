@@ -128,7 +128,8 @@ fn dry_run_names_what_blocks_the_adoption() {
     assert!(report.is_adoption && report.obstacles.is_empty(), "{report:?}");
     says(&report.steps.join("\n"), "restart nodes [10,11,12] of pool controllers with Quorate");
     type Case = (fn(&mut World), &'static str);
-    let cases: [Case; 9] = [
+    let cases: [Case; 10] = [
+        (|it| it.truth.spec.invalid_config = Some("no ECDSA".into()), "no ECDSA"),
         (|it| it.break_node(1), "Nodes [1] do not work"),
         (|it| it.truth.metadata = None, "No active controller"),
         (|it| it.truth.strimzi.cluster_id = None, "no cluster id"),
@@ -163,6 +164,13 @@ fn hand_back_waits_for_moves_but_not_for_restarts() {
     assert!(strimzi.owned_pods.is_empty() && !strimzi.has_balancer);
     assert!(world.truth.pools.values().all(|it| !it.is_held));
     assert_eq!(world.kafka().reason, Reason::HandedBack);
+}
+
+#[test]
+fn upgrade_that_the_queue_lacks_blocks_the_hand_back() {
+    let mut world = adopted();
+    world.metadata().quorum.is_static = false;
+    says(&dry_run(&world.truth).obstacles.concat(), "dynamic");
 }
 
 #[test]
