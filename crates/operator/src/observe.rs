@@ -362,7 +362,7 @@ async fn processes(
         drop(reader);
         if let Some(running) = &running {
             seen.metadata = Some(running.metadata(&mut partitions));
-            lost_volumes::observe(&running.image, &mut seen);
+            lost_volumes::observe(&running.image, &running.quorum, &mut seen);
             let too_old = running.add_details(&mut seen, &addresses, DISKS_PATIENCE);
             for nodes in stop_questions(&seen) {
                 let verdict = too_old

@@ -144,12 +144,17 @@ fn hold_with(
 }
 
 /// The [`hold`] of one of the `empty` brokers, which have lost all their disks. A partition that only they had has nothing left to lose.
-pub fn hold_without_disks(image: &Image, broker: NodeId, empty: &BTreeSet<NodeId>) -> Option<Hold> {
+pub fn hold_without_disks(
+    image: &Image,
+    broker: NodeId,
+    empty: &BTreeSet<NodeId>,
+    is_settled: bool,
+) -> Option<Hold> {
     let has_copy = |it: &Partition| it.replicas().iter().any(|id| !empty.contains(id));
     let lacks = |name: &TopicPartition, _| find(image, name).is_some_and(has_copy);
     // The user may force an election at any time, and that takes any running replica.
     let is_forced = |_: &TopicPartition| true;
-    Some(match hold_with(image, *empty.get(&broker)?, true, lacks, is_forced)? {
+    Some(match hold_with(image, *empty.get(&broker)?, is_settled, lacks, is_forced)? {
         Hold::UntilReturn(others, partitions) if others.is_subset(empty) => {
             Hold::UntilElection(partitions)
         }
@@ -236,7 +241,7 @@ mod tests {
     fn broker_without_disks_waits_only_for_replicas_that_are_left() {
         let waits = |empty: &[i32]| {
             let empty = empty.iter().copied().map(NodeId).collect();
-            hold_without_disks(&cluster(&[1], &[], 3), NodeId(1), &empty).is_some()
+            hold_without_disks(&cluster(&[1], &[], 3), NodeId(1), &empty, true).is_some()
         };
         assert_eq!([waits(&[1]), waits(&[1, 2]), waits(&[])], [true, false, false]);
     }
@@ -244,7 +249,7 @@ mod tests {
     #[test]
     fn broker_without_disks_cannot_win_a_forced_election() {
         let waits = |running| {
-            hold_without_disks(&cluster(&[2], &[], running), NodeId(1), &[NodeId(1)].into())
+            hold_without_disks(&cluster(&[2], &[], running), NodeId(1), &[NodeId(1)].into(), true)
                 .is_some()
         };
         assert_eq!([waits(3), waits(2)], [true, false]);
