@@ -9,7 +9,7 @@ use crate::request::join;
 use quorate_base::NodeId;
 use quorate_ops::majority;
 
-fn loses_claims(seen: &Observed, id: NodeId) -> bool {
+pub(crate) fn loses_claims(seen: &Observed, id: NodeId) -> bool {
     // Kubernetes deletes a claim when its pod is gone.
     seen.ending_claims.contains(&id) || seen.pods.get(&id).is_some_and(|it| it.loses_claims)
 }
@@ -75,13 +75,18 @@ impl Observed {
 pub(crate) fn waits_for_election(seen: &Observed, id: NodeId) -> bool {
     let may_lead = match &seen.metadata {
         Some(_) => seen.broker(id).is_some_and(|it| it.before_empty_start.is_some()),
-        // It could not work now anyway. A controller may be what the quorum lacks.
-        None => {
-            seen.queue.founding == Founding::Done
-                && seen.roles(id).is_some_and(|it| !it.is_controller)
-        }
+        None => seen.queue.founding == Founding::Done && !quorum_may_need(seen, id),
     };
     may_lead && seen.is_broker_without_claims(id)
+}
+
+/// Whether a node is a controller, and too few others run. Its log may be on a claim that lacks its label.
+fn quorum_may_need(seen: &Observed, id: NodeId) -> bool {
+    let all = Vec::from_iter(
+        seen.nodes().filter(|it| seen.roles(*it).is_some_and(|it| it.is_controller)),
+    );
+    let running = all.iter().filter(|it| seen.has_ready_pod(**it)).count();
+    all.contains(&id) && running < majority(all.len())
 }
 
 /// Says how a broker that [waits for an election](waits_for_election) gets its claims.
@@ -92,7 +97,8 @@ pub(crate) fn held_broker(seen: &Observed) -> Option<(Reason, String)> {
         stopped.find_map(|id| Some((id, seen.broker(id)?.before_empty_start.as_ref()?)))?;
     let message = format!(
         "Broker {id} has no volume claim. With an empty volume it could lead, and the other replicas would delete their records. \
-         Restore its claim, with the label strimzi.io/cluster. If the volume is lost for good, {next}. See \"A broker's volume is \
+         Pause the operator while you restore all its claims, with the label strimzi.io/cluster. \
+         If the volume is lost for good, {next}. See \"A broker's volume is \
          lost\" in docs/guide/kubernetes.md."
     );
     Some((Reason::WaitingForBroker, message))

@@ -78,6 +78,8 @@ pub(crate) fn invalid(seen: &Observed) -> Option<Warning> {
 pub(crate) fn warning(seen: &Observed) -> Option<Warning> {
     let metadata = seen.metadata.as_ref().filter(|it| !it.brokers.is_empty())?;
     let foreign = metadata.settings.keys().filter(|it| !seen.queue.settings.contains(*it));
+    // The controller stores this one itself, and it keeps no broker from starting.
+    let foreign = foreign.filter(|it| *it != "min.insync.replicas");
     let names = Vec::from_iter(foreign.map(String::as_str).take(NAMED_MAX)).join(", ");
     let message = format!(
         "No broker works, and Kafka has dynamic settings that the spec lacks: {names}. If one of them is the cause, give it a good \

@@ -1,6 +1,7 @@
 //! The voters of the quorum: the first ones, new controllers, removed ones, and those that lost their volume.
 
 use crate::change::Change;
+use crate::erasure::loses_claims;
 use crate::metadata::Quorum;
 use crate::mutant::mutated;
 use crate::observed::Observed;
@@ -95,6 +96,18 @@ fn works_without(seen: &Observed, quorum: &Quorum, gone: &BTreeSet<NodeId>) -> b
     working >= majority(rest().count()) || mutated!(seen, IgnoresMajority)
 }
 
+/// The remaining voters whose claims are being deleted, if the others are no majority.
+fn about_to_lose_logs(
+    seen: &Observed,
+    quorum: &Quorum,
+    leaving: &BTreeSet<NodeId>,
+) -> Option<Vec<NodeId>> {
+    let rest = quorum.voters.keys().filter(|it| !leaving.contains(it));
+    let (losing, keeping): (Vec<NodeId>, Vec<NodeId>) =
+        rest.partition(|it| loses_claims(seen, **it));
+    (!losing.is_empty() && keeping.len() <= losing.len()).then_some(losing)
+}
+
 /// The controllers that should vote, and do not with their present volume.
 pub(crate) fn joining(seen: &Observed) -> Vec<NodeId> {
     let mut excluded = leaving(seen);
@@ -181,6 +194,12 @@ pub(crate) fn obstacle(seen: &Observed, leaving: &BTreeSet<NodeId>) -> Option<St
     if !unaware.is_empty() {
         return Some(format!("nodes [{unaware}] know too few others until they are restarted"));
     }
+    if let Some(losing) = about_to_lose_logs(seen, quorum, leaving) {
+        return Some(format!(
+            "controllers [{}] lose their logs with their pods, and the rest would be no majority",
+            join(&losing)
+        ));
+    }
     let down =
         quorum.voters.keys().filter(|it| !leaving.contains(it) && !counts(seen, quorum, **it));
     (!works_without(seen, quorum, leaving)).then(|| match join(down).as_str() {
@@ -207,7 +226,9 @@ pub(crate) fn change(seen: &Observed) -> Option<Change> {
             .then_some(Change::AddVoter(id, *directory))
     };
     joining(seen).into_iter().find_map(join).or_else(|| {
-        seen.queue.deleting()?;
+        seen.queue
+            .deleting()
+            .filter(|_| about_to_lose_logs(seen, quorum, &leaving(seen)).is_none())?;
         // Those that are down go first, and the active controller last.
         let voters = leaving(seen).into_iter().filter(|it| quorum.voters.contains_key(it));
         remove(voters.min_by_key(|id| (counts(seen, quorum, *id), *id == quorum.leader))?)

@@ -163,6 +163,24 @@ fn broker_that_could_lead_gets_no_empty_volume() {
 }
 
 #[test]
+fn node_with_both_roles_waits_while_the_operator_is_cut_off() {
+    let mut world = running(&Scenario { is_combined: true, ..Scenario::default() });
+    world.lose_pods(&[2]);
+    world.forget_claims(LAST);
+    world.when(|it| it.is_cut_off = true);
+    assert!(!world.truth.claims.contains(&LAST));
+}
+
+#[test]
+fn scale_down_keeps_no_quorum_that_is_about_to_lose_its_log() {
+    let mut world = with_controllers(3);
+    world.truth.ending_claims.insert(NodeId(10));
+    world.when(|it| it.pool(CONTROLLERS).replicas = 1);
+    assert_eq!(world.metadata().quorum.voters.len(), 3);
+    says(warning(&world.kafka().warnings, Reason::QuorumWouldBreak), "[10] lose their logs");
+}
+
+#[test]
 fn running_broker_with_an_empty_volume_is_reported() {
     let mut world = with_controllers(3);
     world.when(|it| it.metadata().empty_broker = Some("broker 0 is empty".to_owned()));
