@@ -177,9 +177,10 @@ pub fn should_give_up_eligibility(
     !gone.is_empty() && kept.iter().all(|(_, it)| it.leader().is_some())
 }
 
-/// Whether a forced election would find a leader for this partition.
-pub fn has_running_replica(view: &ClusterView<'_>, name: &TopicPartition) -> bool {
-    find(view.image(), name).is_some_and(|it| it.replicas().iter().any(|id| view.may_lead(it, *id)))
+/// The partitions of a broker for which a forced election would find no leader.
+pub fn without_running_replica(view: &ClusterView<'_>, broker: NodeId) -> Vec<TopicPartition> {
+    let runs = |it: &Partition| it.replicas().iter().any(|id| view.may_lead(it, *id));
+    replicas(view.image(), broker).filter(|(_, it)| !runs(it)).map(|(name, _)| name).collect()
 }
 
 fn find<'a>(image: &'a Image, name: &TopicPartition) -> Option<&'a Partition> {

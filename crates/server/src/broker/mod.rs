@@ -188,7 +188,10 @@ impl Supervisor {
             }
             self.stop_group(&mut broker);
             let ended = Instant::now();
-            self.wait(Order::Run, || ended.elapsed() >= pause);
+            self.wait(Order::Run, || {
+                self.disks.watch();
+                ended.elapsed() >= pause
+            });
         }
         // If all nodes stop at once, the slowest broker still needs a majority.
         let ended = Instant::now();

@@ -2,7 +2,7 @@
 
 use quorate_base::{NodeId, Uuid};
 use quorate_controller::cluster_view::ClusterView;
-use quorate_ops::last_replicas::{Hold, has_running_replica, hold, should_give_up_eligibility};
+use quorate_ops::last_replicas::{Hold, hold, should_give_up_eligibility, without_running_replica};
 use quorate_ops::what_if::TopicPartition;
 use quorate_storage::{FileDisk, MetaProperties, PARTITION_METADATA};
 use serde_json::json;
@@ -19,32 +19,35 @@ const ACCEPT_LOSS: &str = "quorate.accept-loss";
 /// Without this file in each of its directories, a broker registers as after a crash.
 const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 
-/// What the log directories of a broker have.
-#[derive(Default)]
-struct Contents {
-    directories: BTreeSet<Uuid>,
+/// What a log directory had at one moment.
+#[derive(Clone)]
+struct Listing {
+    /// Its file system.
+    device: Option<u64>,
+    /// `None` if it was not formatted.
+    id: Option<Uuid>,
     /// Kafka sets a folder aside that has no topic id, so these have one.
     folders: BTreeSet<String>,
 }
 
-impl Contents {
-    /// `None` if a directory has failed. Kafka then creates no replica again.
-    fn read(dirs: &[PathBuf]) -> Option<Contents> {
-        let mut found = Contents::default();
-        for dir in dirs {
-            let meta = MetaProperties::load(&FileDisk, dir).ok()?;
-            found.directories.extend(meta.and_then(|it| it.directory_id));
+impl Listing {
+    /// `None` if the directory has failed, or if `earlier` still describes it. Files that appear later may be half of a copy. Only a disk
+    /// that is mounted has all its files at once.
+    fn read(dir: &Path, earlier: Option<&Listing>) -> Option<Listing> {
+        let id = MetaProperties::load(&FileDisk, dir).ok()?.and_then(|it| it.directory_id);
+        let device = dir.ancestors().find_map(|it| Some(fs::metadata(it).ok()?.dev()));
+        let was_emptied = |it: &Listing| it.id.is_some() && id.is_none();
+        if earlier.is_some_and(|it| it.device == device && !was_emptied(it)) {
+            return None;
         }
-        for dir in dirs {
-            let entries = fs::read_dir(dir).into_iter().flatten().flatten();
-            let replicas = entries.filter(|it| it.path().join(PARTITION_METADATA).exists());
-            found.folders.extend(replicas.filter_map(|it| it.file_name().into_string().ok()));
-        }
-        Some(found)
+        let entries = fs::read_dir(dir).into_iter().flatten().flatten();
+        let replicas = entries.filter(|it| it.path().join(PARTITION_METADATA).exists());
+        let folders = replicas.filter_map(|it| it.file_name().into_string().ok()).collect();
+        Some(Listing { device, id, folders })
     }
 
     fn lacks(&self, partition: &TopicPartition, directory: Uuid) -> bool {
-        !self.directories.contains(&directory) && !self.folders.contains(&partition.to_string())
+        self.id != Some(directory) && !self.folders.contains(&partition.to_string())
     }
 }
 
@@ -59,13 +62,12 @@ pub(super) struct DiskCheck {
 /// The time before one start of the broker.
 #[derive(Default)]
 struct Wait {
-    /// The file system of each directory.
-    devices: Vec<Option<u64>>,
-    /// What these had at first. What appears later may be half of a copy.
-    first: Option<Contents>,
+    /// What each directory had at first. `None` if it could not be read yet.
+    first: Vec<Option<Listing>>,
     /// Whether the operator was told of a lost disk. An earlier consent may have been forgotten long ago.
     has_reported: bool,
-    has_consent: bool,
+    /// The partitions whose loss the operator has accepted. None has had a running replica since.
+    accepted: Option<BTreeSet<String>>,
 }
 
 impl DiskCheck {
@@ -76,13 +78,26 @@ impl DiskCheck {
 
     /// Notes what the disks have. Call it during any wait for a start.
     pub fn watch(&self) {
-        let device =
-            |dir: &PathBuf| dir.ancestors().find_map(|it| Some(fs::metadata(it).ok()?.dev()));
-        let (devices, mut wait) =
-            (Vec::from_iter(self.dirs.iter().map(device)), self.wait.borrow_mut());
-        // A disk that is mounted late has all its files at once.
-        if devices != wait.devices || wait.first.is_none() {
-            (wait.devices, wait.first) = (devices, Contents::read(&self.dirs));
+        let first = &mut self.wait.borrow_mut().first;
+        first.resize(self.dirs.len(), None);
+        for (dir, listing) in self.dirs.iter().zip(first) {
+            *listing = Listing::read(dir, listing.as_ref()).or(listing.take());
+        }
+    }
+
+    /// Takes the file with the operator's consent, and drops the partitions that have a running replica.
+    fn update_consent(&self, view: &ClusterView<'_>, wait: &mut Wait) {
+        let lost =
+            || without_running_replica(view, self.broker).into_iter().map(|it| it.to_string());
+        if fs::remove_file(self.home.join(ACCEPT_LOSS)).is_err() {
+            wait.accepted =
+                wait.accepted.take().map(|old| lost().filter(|it| old.contains(it)).collect());
+        } else if wait.has_reported {
+            wait.accepted = Some(lost().collect());
+        } else {
+            tracing::warn!(
+                "deleted {ACCEPT_LOSS}. It counts only after this process has reported a lost disk"
+            );
         }
     }
 
@@ -90,28 +105,26 @@ impl DiskCheck {
     pub fn prepare_start(&self, view: &ClusterView<'_>, is_settled: bool) -> Result<(), String> {
         self.watch();
         let wait = &mut *self.wait.borrow_mut();
-        let is_accepted = fs::remove_file(self.home.join(ACCEPT_LOSS)).is_ok();
-        wait.has_consent |= is_accepted && wait.has_reported;
-        if is_accepted && !wait.has_consent {
-            tracing::warn!(
-                "deleted {ACCEPT_LOSS}. It counts only after this process has reported a lost disk"
-            );
-        }
+        self.update_consent(view, wait);
         // The list of an earlier check, if there is one.
         let _ = fs::remove_file(self.home.join(ELECTIONS));
-        let now = Contents::read(&self.dirs);
+        let now = Vec::from_iter(self.dirs.iter().map(|it| Listing::read(it, None)));
         let lacks = |partition: &TopicPartition, directory| {
-            wait.first.iter().chain(&now).any(|it| it.lacks(partition, directory))
+            // Kafka creates no replica again while a directory has failed.
+            let is_missing =
+                |it: &Option<Listing>| it.as_ref().is_some_and(|it| it.lacks(partition, directory));
+            wait.first.iter().all(is_missing) || now.iter().all(is_missing)
         };
-        // The operator has seen only some of the partitions. Others may still have a replica.
-        let matters = |it: &TopicPartition| !wait.has_consent || has_running_replica(view, it);
+        let matters = |it: &TopicPartition| {
+            wait.accepted.as_ref().is_none_or(|all| !all.contains(&it.to_string()))
+        };
         if let Some(hold) =
             hold(view, self.broker, is_settled, |it, directory| lacks(it, directory) && matters(it))
         {
             wait.has_reported = true;
-            return Err(advise(hold, &self.home, wait.has_consent));
+            return Err(advise(hold, &self.home, wait.accepted.is_some()));
         }
-        if wait.has_consent {
+        if wait.accepted.is_some() {
             tracing::warn!(
                 "the broker starts without partitions that it may lead, as {ACCEPT_LOSS} has allowed"
             );
@@ -148,7 +161,7 @@ fn advise(hold: Hold, home: &Path, has_consent: bool) -> String {
     };
     if has_consent {
         return format!(
-            "{ACCEPT_LOSS} does not count for partitions with a replica on a running broker. For those, {next}"
+            "{ACCEPT_LOSS} does not count for partitions that have had a running replica since it was created. For those, {next}"
         );
     }
     format!(
@@ -295,6 +308,45 @@ mod tests {
         assert!(
             node.start().is_err_and(|it| it.contains("does not count") && it.contains(ELECTIONS))
         );
+    }
+
+    #[test]
+    fn accepted_loss_erases_no_replica_that_stops_later() {
+        let mut node = Node::new();
+        let other =
+            |fenced| RegisterBrokerRecord { broker_id: 2, fenced, ..Default::default() }.into();
+        node.image.apply(&other(false)).unwrap();
+        assert!(node.start().is_err());
+        fs::write(node.path(ACCEPT_LOSS), "").unwrap();
+        assert!(node.start().is_err());
+        node.image.apply(&other(true)).unwrap();
+        assert!(node.start().is_err());
+        fs::write(node.path(ACCEPT_LOSS), "").unwrap();
+        assert!(node.start().is_ok());
+    }
+
+    #[test]
+    fn late_mount_counts_only_for_its_own_directory() {
+        for (mounted, starts) in [(0, true), (1, false)] {
+            let mut node = Node::new();
+            node.check.dirs.push(node.path("second"));
+            node.check.watch();
+            node.rescue("a-1");
+            node.check.wait.borrow_mut().first[mounted].as_mut().unwrap().device = None;
+            assert_eq!(node.start().is_ok(), starts);
+        }
+    }
+
+    #[test]
+    fn copy_to_a_directory_that_was_emptied_does_not_count() {
+        let node = Node::new();
+        node.rescue("a-1");
+        node.check.watch();
+        let (dir, old) = (node.home.path(), node.home.path().with_extension("old"));
+        fs::rename(dir, &old).unwrap();
+        node.check.watch();
+        fs::rename(&old, dir).unwrap();
+        assert!(node.start().is_err());
     }
 
     #[test]
