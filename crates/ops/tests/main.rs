@@ -3,5 +3,6 @@
 mod undo;
 mod what_if;
 mod zookeeper;
+mod zookeeper_live_quorum;
 mod zookeeper_rollback;
 mod zookeeper_world;

@@ -195,7 +195,7 @@ impl Driver {
                 if is_idle && !std::mem::replace(&mut self.has_reported_idle, true) {
                     let text = format!(
                         "{FLAG}=true has no effect. If the migration has ended, remove the setting. Otherwise the controllers \
-                         were first started without it: delete their directories, and format them again"
+                         were first started without it: `quorate migrate-zk check` says what to do"
                     );
                     step.out.log(LogLevel::Warn, text);
                 }

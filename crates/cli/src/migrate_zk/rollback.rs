@@ -40,8 +40,8 @@ pub fn run(args: &Parsed) -> Result<(), Failure> {
             }
             RollbackStep::Done => {
                 outln!(
-                    "DONE: a broker is the controller, and nothing of a migration is left in ZooKeeper. Delete the directories \
-                     of the KRaft controllers, and never start them with the old ones."
+                    "DONE: a broker is the controller, and nothing of a migration is left in ZooKeeper. Move the directories \
+                     of the KRaft controllers to a backup, and never start them with the old ones."
                 );
                 return Ok(());
             }

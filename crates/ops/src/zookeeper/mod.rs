@@ -281,6 +281,7 @@ impl Observation<'_> {
             Some(ZkMigration::BeforeCopy) => Phase::WaitingForBrokers,
             Some(ZkMigration::DualWrite) => Phase::DualWrite,
             Some(ZkMigration::Finished) => Phase::Finished,
+            Some(ZkMigration::Never) | None if self.has_copied_topics() => Phase::Finished,
             None if self.has_forgotten_the_migration() => Phase::Finished,
             Some(ZkMigration::Never) | None if self.kraft_controller().is_some() => {
                 Phase::DualWrite
@@ -293,6 +294,12 @@ impl Observation<'_> {
     fn has_forgotten_the_migration(&self) -> bool {
         let has_brokers = self.image().is_some_and(|it| it.cluster.brokers().next().is_some());
         has_brokers && self.kraft_controller().is_some()
+    }
+
+    /// Only a copy gives the quorum a topic id that ZooKeeper has. This still shows after somebody has deleted `/controller`.
+    fn has_copied_topics(&self) -> bool {
+        let Some(image) = self.image() else { return false };
+        self.records.iter().any(|it| matches!(it, MetadataRecord::Topic(it) if image.topics.by_id(it.topic_id).is_some()))
     }
 
     /// Whether the migration is in this phase or a later one. The last phase needs all controllers without the migration's settings.

@@ -11,17 +11,25 @@ use quorate_protocol::features::MetadataVersion;
 use quorate_zookeeper::Entry;
 use std::collections::BTreeSet;
 
-const FORMAT_AGAIN: &str = "Stop all controllers, delete their directories, and format them again";
+/// The advice for a quorum that was set up wrongly. `how` continues the sentence. Only an empty quorum may be erased.
+fn format_again(image: &Image, how: &str) -> String {
+    match image.topics.topic_count() {
+        0 => format!("Stop all controllers, delete their directories, and format them again{how}"),
+        topics => format!(
+            "But it has {topics} topic(s), so it may serve a cluster. Keep its directories, and check --controllers and --zookeeper"
+        ),
+    }
+}
 
 pub(super) fn other_cluster(it: &Observation<'_>, findings: &mut Findings) {
-    let KraftQuorum::Running { observed, .. } = &it.quorum else { return };
+    let KraftQuorum::Running { observed, image, .. } = &it.quorum else { return };
     if let Some(id) = &it.zookeeper.cluster_id
         && *id != observed.cluster_id
     {
         let text = format!(
-            "it was formatted for cluster {}, but this cluster is {id}, so it refuses the brokers. {FORMAT_AGAIN} with \
-             --cluster-id {id}",
-            observed.cluster_id
+            "it was formatted for cluster {}, but this cluster is {id}, so it refuses the brokers. {}",
+            observed.cluster_id,
+            format_again(image, &format!(" with --cluster-id {id}"))
         );
         findings.add(Refusal, QUORUM, text);
     }
@@ -95,8 +103,8 @@ pub(super) fn quorum_that_never_migrates(it: &Observation<'_>, findings: &mut Fi
     let Some(image) = it.image() else { return };
     if matches!(image.zk_migration, Some(ZkMigration::Never) | None) {
         let text = format!(
-            "its controllers were first started without {FLAG}=true, so it never migrates a cluster. {FORMAT_AGAIN}. Set {FLAG} \
-             before you start them"
+            "its controllers were first started without {FLAG}=true, so it never migrates a cluster. {}",
+            format_again(image, &format!(". Set {FLAG} before you start them"))
         );
         findings.add(Refusal, QUORUM, text);
     }
@@ -130,7 +138,8 @@ pub(super) fn metadata_version(it: &Observation<'_>, findings: &mut Findings) {
     if !version.supports_transactions() {
         let text = format!(
             "its metadata.version is {version}. Below 3.6-IV1, a failure during the copy leaves half of the metadata. Raise \
-             inter.broker.protocol.version on the brokers. {FORMAT_AGAIN} with the same version"
+             inter.broker.protocol.version on the brokers. {}",
+            format_again(image, " with the same version")
         );
         findings.add(Refusal, QUORUM, text);
     }

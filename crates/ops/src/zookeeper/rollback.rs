@@ -128,6 +128,11 @@ impl Rollback {
             let text = "the migration has ended, and ZooKeeper has missed every change since. There is no way back. Restart \
                         any broker that still runs in ZooKeeper mode in KRaft mode";
             findings.add(Refusal, QUORUM, text);
+        } else if it.phase() == Phase::NotStarted
+            && it.image().is_some_and(|it| it.topics.topic_count() > 0)
+        {
+            let text = "it has topics that ZooKeeper lacks, and no migration runs. A rollback would lose them";
+            findings.add(Refusal, QUORUM, text);
         }
         let needed = [path::CONTROLLER, path::CONTROLLER_EPOCH, path::MIGRATION];
         for node in state.unreadable.iter().filter(|it| needed.contains(&it.path.as_str())) {
