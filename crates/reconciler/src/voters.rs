@@ -196,7 +196,8 @@ pub(crate) fn obstacle(seen: &Observed, leaving: &BTreeSet<NodeId>) -> Option<St
     }
     if let Some(losing) = about_to_lose_logs(seen, quorum, leaving) {
         return Some(format!(
-            "controllers [{}] lose their logs with their pods, and the rest would be no majority",
+            "controllers [{}] lose their logs with their pods, and the rest would be no majority. Give those pods the annotation \
+             strimzi.io/manual-rolling-update=true, so that they copy the log to new volumes",
             join(&losing)
         ));
     }
@@ -226,9 +227,7 @@ pub(crate) fn change(seen: &Observed) -> Option<Change> {
             .then_some(Change::AddVoter(id, *directory))
     };
     joining(seen).into_iter().find_map(join).or_else(|| {
-        seen.queue
-            .deleting()
-            .filter(|_| about_to_lose_logs(seen, quorum, &leaving(seen)).is_none())?;
+        seen.queue.deleting()?;
         // Those that are down go first, and the active controller last.
         let voters = leaving(seen).into_iter().filter(|it| quorum.voters.contains_key(it));
         remove(voters.min_by_key(|id| (counts(seen, quorum, *id), *id == quorum.leader))?)

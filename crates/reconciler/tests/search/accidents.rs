@@ -311,6 +311,16 @@ impl World {
             self.truth.pools.insert(name, pool(3, false, true));
             return Some("adds controllers");
         }
+        if says(Reason::QuorumWouldBreak, "manual-rolling-update") {
+            let losing = self.truth.ending_claims.iter().copied().filter(|id| self.votes(*id));
+            let waiting = Vec::from_iter(
+                losing.filter(|id| self.truth.pods.get(id).is_some_and(|it| it.is_current)),
+            );
+            waiting.iter().for_each(|id| self.node(*id).recipe.revision = u8::MAX);
+            if !waiting.is_empty() {
+                return Some("asks for the restart of controllers whose claims are being deleted");
+            }
+        }
         if says(Reason::NodesWithoutPool, "are voters") {
             let voters = Vec::from_iter(self.metadata().quorum.voters.keys().copied());
             let add_first =
