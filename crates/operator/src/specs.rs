@@ -6,7 +6,7 @@ use crate::objects::{
     node_ids,
 };
 use crate::topic_replicas;
-use crate::user_settings::{invalid_value, is_allowed, value_in_file};
+use crate::user_settings::{invalid_value, is_allowed, too_few_connections, value_in_file};
 use kube::ResourceExt;
 use kube::api::DynamicObject;
 use quorate_config::table::{find_in_kafka, row};
@@ -28,7 +28,11 @@ const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 /// the last valid ones, so that lost pods still come back. Leaving out only that setting could shorten a retention.
 pub fn kafka_spec(object: &mut DynamicObject, queue: &Queue) -> KafkaSpec {
     let has_quorate = queue.shapes.values().any(|it| it.roles.is_controller && !it.roles.is_broker);
-    let invalid_config = invalid_value(&settings(&object.data["spec"]), has_quorate);
+    let has_kafka = queue.shapes.values().any(|it| it.roles.is_controller && it.roles.is_broker);
+    let check = |it: &_| {
+        invalid_value(it, has_quorate).or_else(|| too_few_connections(it).filter(|_| has_kafka))
+    };
+    let invalid_config = check(&settings(&object.data["spec"]));
     // After a hand-back, the queue no longer follows the spec.
     let last = queue.valid_config.as_ref().filter(|_| queue.is_in_charge(true));
     if let Some(valid) = last.filter(|_| invalid_config.is_some()) {
@@ -39,12 +43,16 @@ pub fn kafka_spec(object: &mut DynamicObject, queue: &Queue) -> KafkaSpec {
     let mut dynamic_settings = settings(spec);
     let valid_config = Some(dynamic_settings.clone()).filter(|it| {
         // The queue's settings may be from before the cluster had a node that runs Quorate.
-        let is_valid = invalid_config.is_none() || invalid_value(it, has_quorate).is_none();
+        let is_valid = invalid_config.is_none() || check(it).is_none();
         is_valid && json!(it).to_string().len() <= CONFIG_BYTES_MAX
     });
     let in_file = |name: &String| Some((name.clone(), value_in_file(&dynamic_settings, name)?));
     let file_values = queue.settings.iter().filter_map(in_file).collect();
     dynamic_settings.retain(|name, _| is_dynamic(name));
+    // A new cluster has no valid settings to keep.
+    if has_kafka && too_few_connections(&dynamic_settings).is_some() {
+        dynamic_settings.retain(|name, _| !name.starts_with("max.connection"));
+    }
     // Kafka does not delete this setting while it keeps eligible leader replicas.
     if let Some(default) =
         row(MIN_INSYNC_REPLICAS).default.filter(|_| queue.settings.contains(MIN_INSYNC_REPLICAS))

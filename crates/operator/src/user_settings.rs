@@ -79,6 +79,23 @@ fn unusable_cipher_suites(settings: &BTreeMap<String, String>) -> Option<String>
     (!get("ssl.cipher.suites")?.split(',').any(works)).then(|| why.to_owned())
 }
 
+/// Why these settings could lock out nodes and the operator at Kafka's controllers. Nobody could then take a stored value back.
+pub fn too_few_connections(settings: &BTreeMap<String, String>) -> Option<String> {
+    /// A node has about seven connections to the active controller.
+    const LOWEST: [(&str, i64); 3] = [
+        ("max.connections", 100),
+        ("max.connections.per.ip", 16),
+        ("max.connection.creation.rate", 10),
+    ];
+    let value = |name: &str| settings.get(name)?.trim().parse::<i64>().ok();
+    let (name, lowest) =
+        LOWEST.into_iter().find(|(name, lowest)| value(name).is_some_and(|it| it < *lowest))?;
+    Some(format!(
+        "{name} must be at least {lowest} while nodes have both roles, because it also limits their controllers. Set limits or \
+         networkPolicyPeers for each listener instead"
+    ))
+}
+
 fn check_for_quorate(settings: &BTreeMap<String, String>) -> Result<(), String> {
     /// Stands for the operator's own settings.
     const OWN: &str = "process.roles=controller\nnode.id=1\nlog.dirs=/data\nlisteners=OWN://localhost:9090\ncontroller.listener.names=OWN\n\
@@ -174,6 +191,24 @@ mod tests {
             settings.extend(one("ssl.enabled.protocols", version));
             assert_eq!(invalid_value(&settings, false).is_none(), is_valid, "{settings:?}");
         }
+    }
+
+    #[test]
+    fn limit_that_locks_out_kafkas_controllers_is_never_stored() {
+        let is_stored = |is_broker, limit: i32| {
+            let mut queue = quorate_reconciler::Queue::default();
+            let roles = &mut queue.shapes.entry("a".to_owned()).or_default().roles;
+            (roles.is_controller, roles.is_broker) = (true, is_broker);
+            let object = json!({ "metadata": {}, "spec": { "kafka": { "config": { "max.connections": limit } } } });
+            let spec =
+                crate::specs::kafka_spec(&mut serde_json::from_value(object).unwrap(), &queue);
+            assert_eq!(spec.invalid_config.is_some(), spec.dynamic_settings.is_empty());
+            spec.invalid_config.is_none()
+        };
+        assert_eq!(
+            [is_stored(true, 99), is_stored(true, 100), is_stored(false, 99)],
+            [false, true, true]
+        );
     }
 
     #[test]
