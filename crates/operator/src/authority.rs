@@ -119,7 +119,11 @@ impl Purpose {
             Some(secret) => {
                 let authority = self.load(cluster, kafka, secrets)?;
                 let key = authority.key()?;
-                if authority.certificate.ends > now + renewal && !is_set(secret, FORCE_RENEW) {
+                let own = &authority.certificate;
+                if own.ends > now + renewal
+                    && !is_from_the_future(own, now)
+                    && !is_set(secret, FORCE_RENEW)
+                {
                     return Ok(None);
                 }
                 let generation =
@@ -200,7 +204,7 @@ impl Authority<'_> {
     /// Whether a certificate comes from this authority, and a new one is not due or would end no later.
     pub fn keeps(&self, issued: &Certificate, now: u64) -> bool {
         let is_due = issued.ends <= now + self.periods[1] && issued.ends < self.certificate.ends;
-        issued.is_issued_by(&self.certificate) && !is_due
+        issued.is_issued_by(&self.certificate) && !is_due && !is_from_the_future(issued, now)
     }
 
     /// A new certificate and its key, as PEM.
@@ -240,6 +244,11 @@ fn same_as(authority: &Certificate) -> CertificateParams {
         parameters.key_identifier_method = KeyIdMethod::PreSpecified(id.clone());
     }
     parameters
+}
+
+/// Whether the clock of its issuer was far ahead. Nobody accepts it until then.
+fn is_from_the_future(certificate: &Certificate, now: u64) -> bool {
+    certificate.begins > now + CLOCK_SKEW
 }
 
 fn parse_key(secret: &str, pem: Option<&str>) -> Result<Key, String> {

@@ -34,6 +34,8 @@ pub struct Certificate {
     pub public_key: Vec<u8>,
     /// How certificates that it has issued name its key.
     pub key_id: Option<Vec<u8>>,
+    /// When it begins, in seconds since 1970.
+    pub begins: u64,
     /// When it ends, in seconds since 1970.
     pub ends: u64,
 }
@@ -62,6 +64,7 @@ impl Certificate {
             name: name(parsed.subject()),
             public_key: parsed.public_key().subject_public_key.data.to_vec(),
             key_id: None,
+            begins: u64::try_from(parsed.validity().not_before.timestamp()).unwrap_or(0),
             ends: u64::try_from(parsed.validity().not_after.timestamp()).ok()?,
         };
         for extension in parsed.extensions() {

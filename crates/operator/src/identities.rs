@@ -432,6 +432,7 @@ mod tests {
         let mut parameters = CertificateParams::default();
         parameters.distinguished_name = cluster.trusted(Purpose::Cluster).remove(0).name;
         parameters.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+        parameters.not_before = rcgen::date_time_ymd(1970, 1, 1);
         edit(&mut parameters);
         let pem = parameters.self_signed(&key).unwrap().pem();
         let content = Content::new("my-cluster-ca-cert".into()).with("ca.crt", pem);
@@ -484,6 +485,15 @@ mod tests {
             );
             assert!(why.is_some_and(|it| it.contains("nodes would refuse")));
         }
+    }
+
+    #[test]
+    fn certificates_from_a_wrong_clock_are_replaced() {
+        let check = |cluster: &ClusterSpec<'_>| {
+            let mut secrets = cluster.secrets.clone();
+            assert_eq!([340, 2].map(|day| settle(cluster, &mut secrets, day).len()), [8, 8]);
+        };
+        with_cluster(|_, _| {}, check);
     }
 
     #[test]
