@@ -344,3 +344,12 @@ fn initial_controllers_are_asked_although_the_file_lacks_them() {
     quorate(&["storage", "format", "-t", "cluster-A", "-c", &node.file(), "-I", &list])
         .assert_err(3, "has a quorum already");
 }
+
+#[test]
+fn start_script_begins_no_new_static_quorum() {
+    let node = Node::new(1, "controller.quorum.voters=1@127.0.0.1:9093,2@127.0.0.1:1");
+    format(&node, &["-g", "--only-join"]).assert_err(3, "no other voter responds");
+    assert!(!node.dir().join("meta.properties").exists());
+    format(&node, &[]);
+    assert!(format(&node, &["-g", "--only-join"]).out.contains("already formatted"));
+}

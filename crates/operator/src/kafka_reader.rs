@@ -80,6 +80,8 @@ impl KafkaReader {
             ObservedQuorum::new(&described.cluster_id, finalized, &described.quorum, now_ms);
         let committed = quorum.high_watermark.ok_or("the new leader has committed nothing yet")?;
         self.live.take_if(|(first, known, _)| *first != controllers || known != revision);
+        // It would wait for ever for a leader of its own epoch.
+        self.live.take_if(|(.., live)| live.applied().epoch > quorum.leader_epoch);
         let (_, _, live) = self.live.get_or_insert_with(|| {
             let mut order = controllers.clone();
             order.rotate_left(self.failures % controllers.len().max(1));

@@ -207,6 +207,8 @@ impl ClusterSpec<'_> {
             format.push("$(QUORATE_VOTERS)");
             let source = json!({ "configMapKeyRef": { "name": self.voters_name(), "key": FORMAT_ARGUMENT } });
             variables.push(json!({ "name": "QUORATE_VOTERS", "valueFrom": source }));
+        } else if !roles.is_broker {
+            format.push("--only-join");
         }
         Some([container("format", json!(format), &variables), main])
     }

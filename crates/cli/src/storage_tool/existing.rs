@@ -128,6 +128,18 @@ pub fn check(
     Ok(false)
 }
 
+/// The refusal of `--only-join`. If the disks of all static voters are empty, they begin a new log.
+pub fn nothing_to_join(config: &StorageConfig) -> Failure {
+    let message = format!(
+        "refused, nothing was written: {} is empty, and no other voter responds. Node {} could begin a new quorum without the \
+         cluster's metadata. Put its disk back, or start the other voters. If most disks are lost, use quorate recover: the brokers \
+         have a copy of the log",
+        config.metadata_dir.display(),
+        config.node_id
+    );
+    Failure { message, exit_code: 3 }
+}
+
 fn is_voter(address: &str, client: &Options, key: ReplicaKey) -> bool {
     let connection = Connection::connect(address, client.clone());
     let Ok(quorum) = connection.and_then(|it| Admin::over(it).describe_quorum()) else {

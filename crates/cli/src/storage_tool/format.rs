@@ -44,6 +44,9 @@ pub fn run(args: &Parsed) -> Result<(), Failure> {
     let replaces_disk = !is_formatted
         && !args.has("no-probe")
         && existing::check(args, Path::new(file), &config, cluster_id, &voters)?;
+    if args.has("only-join") && !is_formatted && !replaces_disk {
+        return Err(existing::nothing_to_join(&config));
+    }
     let levels = levels::decide(args.value("release-version"), args.values("feature"), dynamic)
         .map_err(Failure::usage)?;
     let mut records = levels.records();

@@ -60,6 +60,8 @@ pub fn command() -> Command {
                         "Do not contact the other controllers that FILE names. Otherwise -s and -I are refused while these \
                          have a leader, because the quorum exists already",
                     ),
+                    flag("only-join", "For the start scripts of a static quorum: format an empty disk only while another voter runs")
+                        .conflicts_with_all(["no-probe", "standalone", "initial-controllers", "no-initial-controllers"]),
                 ]),
             Command::new("info").about("Show the log directories of a node, and what is wrong with them").arg(config()),
             Command::new("version-mapping")

@@ -153,7 +153,7 @@ impl Node {
         Node::new(id, &format!("controller.quorum.voters={voters}"))
     }
 
-    fn new(id: i32, quorum: &str) -> Node {
+    pub fn new(id: i32, quorum: &str) -> Node {
         let home = tempfile::tempdir().expect("a temporary directory");
         let dir = home.path().join("data");
         let text = format!(
