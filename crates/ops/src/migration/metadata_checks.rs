@@ -2,7 +2,7 @@
 
 use crate::findings::Findings;
 use crate::findings::Severity::{Refusal, Warning};
-use quorate_metadata::Image;
+use quorate_metadata::{ConfigResource, Image};
 use std::collections::BTreeSet;
 
 const METADATA: &str = "the metadata";
@@ -20,7 +20,10 @@ pub enum ReadMetadata<'a> {
 /// Adds the findings about the metadata.
 pub(super) fn check(metadata: ReadMetadata<'_>, to_kafka: bool, findings: &mut Findings) {
     match metadata {
-        ReadMetadata::Complete(image) => check_tags(image, to_kafka, findings),
+        ReadMetadata::Complete(image) => {
+            check_tags(image, to_kafka, findings);
+            if to_kafka { check_connection_limits(image, findings); }
+        }
         ReadMetadata::Inapplicable(error) if !to_kafka => {
             findings.add(Refusal, METADATA, format!("Quorate cannot run this log: {error}"));
         }
@@ -32,6 +35,18 @@ pub(super) fn check(metadata: ReadMetadata<'_>, to_kafka: bool, findings: &mut F
                  checks a controller's directory"
             ),
         ),
+    }
+}
+
+/// Only Quorate exempts the voters and the administrator.
+fn check_connection_limits(image: &Image, findings: &mut Findings) {
+    let settings = image.configs.get(&ConfigResource::default_broker()).into_iter().flatten();
+    for (name, value) in settings.filter(|(name, _)| name.contains("max.connection")) {
+        let text = format!(
+            "the cluster has the dynamic setting {name}={value}. Kafka's controllers also apply it to each other, and to whoever wants to \
+             take it back. Check that it admits them"
+        );
+        findings.add(Warning, METADATA, crate::names::printable(&text));
     }
 }
 
@@ -75,7 +90,7 @@ fn check_tags(image: &Image, to_kafka: bool, findings: &mut Findings) {
 mod tests {
     use super::*;
     use quorate_base::Uuid;
-    use quorate_protocol::records::{PartitionRecord, TopicRecord};
+    use quorate_protocol::records::{ConfigRecord, PartitionRecord, TopicRecord};
     use quorate_protocol::{MetadataRecord, UnknownTags};
 
     fn image(tags: &[u32]) -> Image {
@@ -107,6 +122,23 @@ mod tests {
         assert!(!findings.refuses());
         let text = findings.text();
         assert!(text.contains("1 record(s)") && text.contains("(100, 102)"), "{text}");
+    }
+
+    #[test]
+    fn connection_limit_is_named_on_the_way_to_kafka() {
+        let mut image = image(&[]);
+        let limit = ConfigRecord {
+            resource_type: 4,
+            name: "max.connections.per.ip".into(),
+            value: Some("0".into()),
+            ..Default::default()
+        };
+        image.apply(&limit.into()).expect("applies");
+        for to_kafka in [false, true] {
+            let mut findings = Findings::default();
+            check(ReadMetadata::Complete(&image), to_kafka, &mut findings);
+            assert_eq!(findings.text().contains("per.ip=0"), to_kafka);
+        }
     }
 
     #[test]
