@@ -147,7 +147,7 @@ fn state(seen: &Observed, new: &str) -> (Reason, String) {
     if !seen.unsupported.required.is_empty() {
         let message = format!(
             "This operator does not support {} yet. It creates and restarts no node, because the cluster would fail, or be less \
-             secure than its resources say. Change or remove these fields.",
+             secure than its resources say. It renews no certificate either. Change or remove these fields.",
             seen.unsupported.required.join(", ")
         );
         return (Reason::Unsupported, message);
