@@ -83,19 +83,24 @@ pub async fn named(place: &Place, name: &str) -> Result<Claims, String> {
     Ok(found.filter(|it| !is_ending(it)).map(|it| (it.name_any(), it)).collect())
 }
 
-/// The claims without the cluster's label, among those of the volumes that are being removed.
+/// The claims without the cluster's label, among those of the volumes that are being removed, and of brokers that seem to have none.
 async fn unlabelled(
     place: &Place,
     snapshot: &Snapshot,
 ) -> Result<BTreeSet<(NodeId, String)>, String> {
     let mut found = BTreeSet::new();
-    for (id, phases) in &snapshot.seen.queue.volumes {
-        let Some(node) = snapshot.spec(place).node_name(*id) else { continue };
-        for volume in phases.keys().copied().map(Volume::name_of) {
-            let name = claim_name(&volume, &node);
-            if !snapshot.claims.contains_key(&name) && !named(place, &name).await?.is_empty() {
-                found.insert((*id, volume));
-            }
+    let (seen, mut wanted) = (&snapshot.seen, Vec::new());
+    for (id, phases) in &seen.queue.volumes {
+        wanted.extend(phases.keys().map(|it| (*id, Volume::name_of(*it))));
+    }
+    for id in seen.nodes().filter(|id| seen.is_broker_without_claims(*id)) {
+        wanted.extend(seen.volumes(id).into_iter().map(|it| (id, it.name)));
+    }
+    for (id, volume) in wanted {
+        let Some(node) = snapshot.spec(place).node_name(id) else { continue };
+        let name = claim_name(&volume, &node);
+        if !snapshot.claims.contains_key(&name) && !named(place, &name).await?.is_empty() {
+            found.insert((id, volume));
         }
     }
     Ok(found)
@@ -115,7 +120,6 @@ async fn with_lost_claims(place: &Place, snapshot: &Snapshot) -> Result<BTreeSet
 
 /// Adds what the planner needs to know of the claims.
 pub async fn observe(place: &Place, snapshot: &mut Snapshot) -> Result<(), String> {
-    snapshot.seen.unlabelled_claims = unlabelled(place, snapshot).await?;
     let mut ending = with_lost_claims(place, snapshot).await?;
     let (spec, claims) = (snapshot.spec(place), &snapshot.claims);
     let outdated =
@@ -140,6 +144,7 @@ pub async fn observe(place: &Place, snapshot: &mut Snapshot) -> Result<(), Strin
         seen.log_claims.extend(is_set(claim, METADATA_LOG).then(|| key.clone()));
         seen.volume_claims.insert(key);
     }
+    snapshot.seen.unlabelled_claims = unlabelled(place, snapshot).await?;
     Ok(())
 }
 

@@ -64,8 +64,8 @@ impl Observed {
     pub fn is_broker_without_claims(&self, id: NodeId) -> bool {
         let mut claimed = self.volumes(id).into_iter().filter(|it| it.claim.is_some()).peekable();
         self.roles(id).is_some_and(|it| it.is_broker)
-            // It runs on claims that lack their label.
             && !self.has_ready_pod(id)
+            && self.unlabelled_claims.iter().all(|(it, _)| *it != id)
             && claimed.peek().is_some()
             && claimed.all(|it| !self.volume_claims.contains(&(id, it.name.clone())))
     }
@@ -80,7 +80,7 @@ pub(crate) fn waits_for_election(seen: &Observed, id: NodeId) -> bool {
     may_lead && seen.is_broker_without_claims(id)
 }
 
-/// Whether a node is a controller, and too few others run. Its log may be on a claim that lacks its label.
+/// Whether a node is a controller, and too few others run.
 fn quorum_may_need(seen: &Observed, id: NodeId) -> bool {
     let all = Vec::from_iter(
         seen.nodes().filter(|it| seen.roles(*it).is_some_and(|it| it.is_controller)),
@@ -97,7 +97,7 @@ pub(crate) fn held_broker(seen: &Observed) -> Option<(Reason, String)> {
         stopped.find_map(|id| Some((id, seen.broker(id)?.before_empty_start.as_ref()?)))?;
     let message = format!(
         "Broker {id} has no volume claim. With an empty volume it could lead, and the other replicas would delete their records. \
-         Pause the operator while you restore all its claims, with the label strimzi.io/cluster. \
+         Pause the operator while you restore all its claims. \
          If the volume is lost for good, {next}. See \"A broker's volume is \
          lost\" in docs/guide/kubernetes.md."
     );

@@ -62,7 +62,7 @@ pub struct Observed {
     pub claim_bytes: BTreeMap<(NodeId, String), u64>,
     /// Those that still wait for a new, empty volume, each with its storage class.
     pub unbound_claims: BTreeMap<(NodeId, String), Option<String>>,
-    /// The claims of the queue's leaving volumes that lack the cluster's label. No other field has them.
+    /// The claims that lack the cluster's label: those of leaving volumes, and of stopped brokers without others. No other field has them.
     pub unlabelled_claims: BTreeSet<(NodeId, String)>,
     /// The nodes in the queue's restarts whose next pod or claims Kubernetes would refuse, each with the reason.
     pub rejections: BTreeMap<NodeId, String>,

@@ -181,6 +181,16 @@ fn scale_down_keeps_no_quorum_that_is_about_to_lose_its_log() {
 }
 
 #[test]
+fn claim_without_its_label_is_not_lost() {
+    let mut world = with_controllers(3);
+    world.lose_pods(&[2]);
+    world.forget_claims(LAST);
+    assert!(world.truth.is_broker_without_claims(LAST));
+    world.truth.unlabelled_claims.insert((LAST, "data-0".to_owned()));
+    assert!(!world.truth.is_broker_without_claims(LAST));
+}
+
+#[test]
 fn running_broker_with_an_empty_volume_is_reported() {
     let mut world = with_controllers(3);
     world.when(|it| it.metadata().empty_broker = Some("broker 0 is empty".to_owned()));
