@@ -25,7 +25,7 @@ const GENERATION: &str = "strimzi.io/ca-cert-generation";
 const KEY: &str = "ca.key";
 const DAY: u64 = 24 * 60 * 60;
 /// A certificate begins this many seconds early, because clocks differ.
-const CLOCK_SKEW: u64 = 60 * 60;
+pub const CLOCK_SKEW: u64 = 60 * 60;
 const VALIDITY_DAYS_MAX: u64 = 36_500;
 
 /// Whose certificates an authority issues.

@@ -12,6 +12,7 @@ mod broker_line;
 mod certificate;
 mod claims;
 mod client;
+mod clock;
 mod cluster;
 mod conditions;
 mod credentials;

@@ -111,6 +111,7 @@ impl Place {
         read: &Secrets,
         (kind, owner): (Kind, &DynamicObject),
     ) -> Result<(), String> {
+        crate::clock::check(&self.client).await?;
         let (name, old) = (content.name.clone(), read.get(&content.name));
         if old.is_some_and(|it| !belongs_to(it, kind)) {
             return Err(format!("the Secret {name} exists, and belongs to no {}", kind.name()));
