@@ -207,6 +207,18 @@ impl Authority<'_> {
         issued.is_issued_by(&self.certificate) && !is_due && !is_from_the_future(issued, now)
     }
 
+    /// Its chain as PEM, without the certificates that do not continue it. Java refuses a key store with those.
+    pub fn issuers(&self) -> String {
+        let (mut last, mut pem) = (self.certificate.clone(), self.certificate.pem());
+        for next in Certificate::all(self.chain).skip(1) {
+            if last.is_issued_by(&next) && !last.is_issued_by(&last) {
+                pem += &next.pem();
+                last = next;
+            }
+        }
+        pem
+    }
+
     /// A new certificate and its key, as PEM.
     pub fn issue(&self, name: &str, hosts: &[String], now: u64) -> Result<[String; 2], String> {
         let is_internal = self.purpose == Purpose::Cluster;

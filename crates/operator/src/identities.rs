@@ -225,7 +225,7 @@ impl ClusterSpec<'_> {
             }
         }
         let [certificate, key] = authority.issue(&identity.common_name, &identity.hosts, now)?;
-        let content = identity.content([&format!("{certificate}{}", authority.chain), &key]);
+        let content = identity.content([&format!("{certificate}{}", authority.issuers()), &key]);
         Ok(Some(content.marked(REVISION, &revision).marked(ISSUED_BY, NO_GENERATION)))
     }
 
@@ -492,6 +492,22 @@ mod tests {
         let check = |cluster: &ClusterSpec<'_>| {
             let mut secrets = cluster.secrets.clone();
             assert_eq!([340, 2].map(|day| settle(cluster, &mut secrets, day).len()), [8, 8]);
+        };
+        with_cluster(|_, _| {}, check);
+    }
+
+    #[test]
+    fn key_store_has_no_unrelated_certificate() {
+        let check = |cluster: &ClusterSpec<'_>| {
+            let mut secrets = cluster.secrets.clone();
+            let [own, other] = ["my-cluster-ca-cert", "my-clients-ca-cert"];
+            let bundle = [own, other, own].map(|it| file(&secrets[it], "ca.crt").unwrap()).concat();
+            secrets.insert(
+                own.into(),
+                Content::new(own.into()).with("ca.crt", bundle).into_secret(None),
+            );
+            settle(cluster, &mut secrets, 1);
+            assert_eq!(Certificate::all(file(&secrets["my-b-0"], KEY_STORE).unwrap()).count(), 2);
         };
         with_cluster(|_, _| {}, check);
     }
