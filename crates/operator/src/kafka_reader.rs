@@ -191,6 +191,7 @@ impl RunningKafka {
         let silent = quorum.voters.iter().filter(|(_, it)| !it.fetched_within(SILENCE));
         Quorum {
             silent: silent.map(|(id, _)| *id).collect(),
+            unable_to_vote: BTreeSet::new(),
             leader: quorum.leader_id,
             is_static: quorum.is_static(),
             voters: voters.collect(),

@@ -364,6 +364,7 @@ async fn processes(
             seen.metadata = Some(running.metadata(&mut partitions));
             lost_volumes::observe(&running.image, &running.quorum, &mut seen);
             let too_old = running.add_details(&mut seen, &addresses, DISKS_PATIENCE);
+            let too_old = too_old.or(running.add_votes(&mut seen, &controllers));
             for nodes in stop_questions(&seen) {
                 let verdict = too_old
                     .clone()

@@ -6,6 +6,7 @@ use quorate_base::NodeId;
 use quorate_ops::stop_node::enough_can_vote;
 use quorate_ops::{Controller, ControllerInfo, ObservedQuorum, Program, majority};
 use quorate_questions::{TIMEOUT, ask_all, check_rest, report};
+use quorate_reconciler::Observed;
 use std::collections::BTreeMap;
 use std::time::Instant;
 
@@ -24,13 +25,41 @@ impl RunningKafka {
         id: NodeId,
         absence: Absence,
     ) -> Result<(), String> {
-        let works =
-            |id: &NodeId| self.quorum.voters.get(id).is_some_and(|it| self.quorum.is_caught_up(it));
-        if !works(&id) {
+        if !self.is_working_voter(id) {
             return Ok(());
         }
+        self.check_reports(&self.ask_voters(addresses)?, id, absence)
+    }
+
+    /// Adds the voters that could not vote, if a controller needs a restart or is to be removed. Returns why no node may stop, if that
+    /// took too long.
+    pub fn add_votes(
+        &self,
+        seen: &mut Observed,
+        addresses: &BTreeMap<NodeId, String>,
+    ) -> Option<String> {
+        let is_due = |id| {
+            seen.pods.get(id).is_some_and(|it| !it.is_current)
+                || seen.queue.removal.iter().any(|it| it.controllers.contains(id))
+        };
+        self.quorum.voters.keys().find(|id| is_due(*id))?;
+        let asked = match self.ask_voters(addresses) {
+            Ok(asked) => asked,
+            Err(why) => return Some(why),
+        };
+        let unable = asked.voters.keys().copied().filter(|id| cannot_vote(&asked, *id));
+        seen.metadata.as_mut()?.quorum.unable_to_vote = unable.collect();
+        None
+    }
+
+    fn is_working_voter(&self, id: NodeId) -> bool {
+        self.quorum.voters.get(&id).is_some_and(|it| self.quorum.is_caught_up(it))
+    }
+
+    /// The quorum with the reports of its working voters.
+    fn ask_voters(&self, addresses: &BTreeMap<NodeId, String>) -> Result<ObservedQuorum, String> {
         let (mut asked, began) = (self.quorum.clone(), Instant::now());
-        for (voter, address) in addresses.iter().filter(|(it, _)| works(it)) {
+        for (voter, address) in addresses.iter().filter(|(it, _)| self.is_working_voter(**it)) {
             let info = ControllerInfo {
                 program: Program::Unknown,
                 supported: BTreeMap::new(),
@@ -44,7 +73,7 @@ impl RunningKafka {
         if began.elapsed() >= TIMEOUT {
             return Err("a controller is slow to respond, and may no longer work".to_owned());
         }
-        self.check_reports(&asked, id, absence)
+        Ok(asked)
     }
 
     fn check_reports(
@@ -54,12 +83,16 @@ impl RunningKafka {
         absence: Absence,
     ) -> Result<(), String> {
         // The quorum loses nothing with such a follower, and its restart may be the repair.
-        if id != asked.leader_id && enough_can_vote(&asked.reports, &[id], 1).is_err() {
+        if id != asked.leader_id && cannot_vote(asked, id) {
             return Ok(());
         }
         let voters = asked.voters.len() - usize::from(absence == Absence::Removal);
         check_rest(asked, &self.options, id, majority(voters))
     }
+}
+
+fn cannot_vote(asked: &ObservedQuorum, id: NodeId) -> bool {
+    enough_can_vote(&asked.reports, &[id], 1).is_err()
 }
 
 #[cfg(test)]

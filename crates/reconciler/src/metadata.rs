@@ -72,6 +72,8 @@ pub struct Quorum {
     pub voters: BTreeMap<NodeId, Voter>,
     /// The voters that have not fetched for much longer than a pause or an election lasts.
     pub silent: BTreeSet<NodeId>,
+    /// The voters that report that they could not vote. They are asked only before restarts and removals.
+    pub unable_to_vote: BTreeSet<NodeId>,
     /// The directories of the nodes that have caught up and do not vote. The id of a voter that lost its disk is here too.
     pub observers: BTreeMap<NodeId, Uuid>,
     /// The registered controllers.

@@ -165,9 +165,11 @@ fn candidates(seen: &Observed) -> Vec<Nodes> {
     let has_moves =
         |id| moving.iter().any(|it| *it == id || (rack(id).is_some() && rack(*it) == rack(id)));
     let group = |id: NodeId| match is_controller(id) {
-        true if id == metadata.quorum.leader => (3, None),
-        true => (0, None),
-        false => (1 + u8::from(has_moves(id)), rack(id)),
+        // The others may not stop meanwhile, and a new pod may be the repair.
+        true if metadata.quorum.unable_to_vote.contains(&id) => (0, None),
+        true if id == metadata.quorum.leader => (4, None),
+        true => (1, None),
+        false => (2 + u8::from(has_moves(id)), rack(id)),
     };
     let due = || stale(seen).filter(|id| !waits_for_acls(seen, *id));
     let Some(first) = due().map(group).min() else { return Vec::new() };

@@ -81,7 +81,9 @@ pub(crate) fn waits_for_log(seen: &Observed, id: NodeId) -> bool {
 
 /// Whether a voter works, and will still work in a moment.
 fn counts(seen: &Observed, quorum: &Quorum, id: NodeId) -> bool {
-    quorum.voters.get(&id).is_some_and(|it| it.is_caught_up) && is_staying_up(seen, id)
+    quorum.voters.get(&id).is_some_and(|it| it.is_caught_up)
+        && !quorum.unable_to_vote.contains(&id)
+        && is_staying_up(seen, id)
 }
 
 /// A restart that has to wait does not count: it may be waiting for this change of the voters.
@@ -205,7 +207,7 @@ pub(crate) fn obstacle(seen: &Observed, leaving: &BTreeSet<NodeId>) -> Option<St
         quorum.voters.keys().filter(|it| !leaving.contains(it) && !counts(seen, quorum, **it));
     (!works_without(seen, quorum, leaving)).then(|| match join(down).as_str() {
         "" => "no other voter would be left".to_owned(),
-        down => format!("the others have no majority while controllers [{down}] are down"),
+        down => format!("the others have no majority while controllers [{down}] are down, or cannot write to their volumes"),
     })
 }
 

@@ -312,3 +312,14 @@ fn nodes_with_expired_certificates_do_not_wait() {
     assert!(world.truth.queue.restarts.keys().eq([&NodeId(0)]));
     assert!(world.next_plan().contains(&restart));
 }
+
+#[test]
+fn voter_that_cannot_vote_restarts_first_and_keeps_the_others() {
+    let mut world = with_controllers();
+    world.metadata().quorum.unable_to_vote.insert(NodeId(10));
+    world.after(ScaleControllers(1));
+    says(warning(&world.kafka().warnings, Reason::QuorumWouldBreak), "cannot write");
+    assert_eq!(world.after(Reconfigure).restarts()[0], 10);
+    world.after(ScaleControllers(3));
+    assert_eq!(world.voters(), [10, 11, 12]);
+}
