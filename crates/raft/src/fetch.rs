@@ -138,7 +138,8 @@ impl AsLeader<'_> {
             version,
             replica: id.map(|id| ReplicaKey { id, directory_id }),
             pass: Pass::read(&partition.unknown_tags),
-            without_pass: voter_without_pass(&partition.unknown_tags),
+            without_pass: voter_without_pass(&partition.unknown_tags)
+                .filter(|id| self.passes.is_offered(*id)),
             epoch: partition.current_leader_epoch,
             offset: partition.fetch_offset,
             last_epoch: partition.last_fetched_epoch,
@@ -161,6 +162,9 @@ impl AsLeader<'_> {
         let mut decision = self.decide_fetch(&requested);
         if let Some(replica) = requested.replica {
             self.report_other_attempt(cx, replica, &requested);
+            if requested.without_pass == Some(replica.id) {
+                self.note_wanted_pass(cx, replica);
+            }
             match decision {
                 Decision::Snapshot(_) if self.has_run_through_recovery(replica, &requested) => {
                     self.ask_for_restart(cx, replica.id);

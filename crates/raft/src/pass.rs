@@ -12,7 +12,7 @@
 use crate::handler::AsLeader;
 use crate::raft::Cx;
 use bytes::Bytes;
-use quorate_base::{Epoch, NodeId};
+use quorate_base::{Epoch, NodeId, ReplicaKey};
 use quorate_protocol::UnknownTags;
 use quorate_protocol::own_tags::PASS;
 use sha2::{Digest, Sha256};
@@ -118,6 +118,11 @@ impl Passes {
         self.issued.get(&voter).is_some_and(|it| it.is_shown != Some(false))
     }
 
+    /// Whether the calls to this voter have a pass.
+    pub fn is_offered(&self, voter: NodeId) -> bool {
+        self.issued.get(&voter).is_none_or(|it| !it.is_omitted)
+    }
+
     /// The tagged fields of the response to a fetch.
     pub fn recognize(&self, voter: Option<NodeId>, shown: Option<Pass>) -> UnknownTags {
         let known = shown.filter(|_| voter.is_some_and(|id| self.is_pass_of(id, shown)));
@@ -196,6 +201,13 @@ pub(crate) fn acknowledge_pass(request: &UnknownTags) -> UnknownTags {
 }
 
 impl AsLeader<'_> {
+    /// A voter asks for a pass. If it counts without one, Quorate has replaced Kafka there, and its fetches would postpone each call.
+    pub(crate) fn note_wanted_pass(&mut self, cx: &Cx, voter: ReplicaKey) {
+        if self.passes.allows(voter.id, None) && self.voters().contains(voter) {
+            self.note_claim(cx, voter, None);
+        }
+    }
+
     /// Responds to the fetches that a voter sent before it had its pass.
     pub(crate) fn wake_without_pass(&mut self, cx: &mut Cx, voter: NodeId) {
         let is_without = |it: &crate::fetch::ParkedFetch| {

@@ -100,6 +100,24 @@ fn nobody_fetches_for_dead_kafka_voter() {
     assert_eq!(leader.raft.high_watermark(), Some(first));
 }
 
+/// The tagged fields with which voter 2 asks for a pass.
+fn question() -> UnknownTags {
+    let mut tags = UnknownTags::default();
+    tags.insert(quorate_protocol::own_tags::LACKS_PASS, Bytes::from_static(&[0, 0, 0, 2]));
+    tags
+}
+
+#[test]
+fn voter_that_replaces_kafka_at_once_gets_a_pass() {
+    let (mut leader, passes) = leader(true);
+    accept(&mut leader, passes[&NodeId(2)].0, UnknownTags::default());
+    leader.told.clear();
+    for (tags, is_called) in [(UnknownTags::default(), false), (question(), true)] {
+        fetch(&mut leader, &tags);
+        assert_eq!(leader.told.contains_key(&NodeId(2)), is_called);
+    }
+}
+
 /// Kafka before 3.9 has no place for tagged fields in BeginQuorumEpoch.
 #[test]
 fn voter_without_tagged_fields_is_called_without_pass() {
@@ -117,6 +135,7 @@ fn voter_without_tagged_fields_is_called_without_pass() {
     accept(&mut leader, again.0, UnknownTags::default());
     fetch(&mut leader, &UnknownTags::default());
     assert_eq!(leader.raft.high_watermark(), Some(leader.raft.log_end().offset));
+    assert!(!fetch(&mut leader, &question()), "its successor would wait for a pass for ever");
 }
 
 /// Any process can send BeginQuorumEpoch, so a voter keeps the pass that its leader has recognized.
