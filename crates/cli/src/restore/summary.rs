@@ -44,6 +44,9 @@ pub fn text(restored: &RestoreResult) -> String {
          is another\n",
         it.brokers
     );
+    if restored.image.features.elr_enabled() {
+        out += "* change min.insync.replicas only after the partitions have leaders: an earlier change keeps them offline\n";
+    }
     out + &warnings(it)
 }
 
