@@ -13,7 +13,8 @@ use std::sync::Arc;
 
 const CLUSTER: &str = "MkU3OEVBNTcwNTJENDM2Qg";
 const NOW_MS: i64 = 1_800_000_000_000;
-const SMALL: Retention = Retention { max_bytes: Some(1), max_ms: None, min_ms: None };
+const SMALL: Retention =
+    Retention { max_bytes: Some(1), max_ms: None, min_ms: None, free_bytes: None };
 
 /// A directory with one batch per segment up to offset 6, and snapshots at 2 and 4.
 fn directory(disk: &MemDisk) -> NodeDir {

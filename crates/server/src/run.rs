@@ -427,6 +427,7 @@ impl Server {
                     .zk_migration
                     .as_ref()
                     .map(|_| millis(quorate_zk_migration::LOG_KEPT)),
+                free_bytes: None,
             },
             wall_ms,
             prng: Prng::new(prng.next_u64()),

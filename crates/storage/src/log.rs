@@ -83,6 +83,8 @@ pub struct LogWriter {
     /// `meta.properties` with its text, without which no start finds the log.
     meta_properties: Option<(PathBuf, String)>,
     pub(crate) own_snapshots: OwnSnapshots,
+    /// A lower limit for segments than the configured one, if the retention has found that the disk is small.
+    pub(crate) segment_bytes_for_disk: u64,
     poisoned: bool,
 }
 
@@ -122,6 +124,7 @@ impl LogWriter {
             newest_snapshot: None,
             meta_properties: None,
             own_snapshots: OwnSnapshots::default(),
+            segment_bytes_for_disk: u64::MAX,
             poisoned: false,
         };
         writer.write_epoch_checkpoint()?;
@@ -313,7 +316,8 @@ impl LogWriter {
             let active = last(&shared);
             let age_ms = active.first_timestamp_ms.map_or(0, |first| now_ms.saturating_sub(first));
             active.size > 0
-                && (active.size + bytes > self.config.segment_bytes
+                && (active.size + bytes
+                    > self.config.segment_bytes.min(self.segment_bytes_for_disk)
                     || age_ms > self.config.segment_ms && shared.segments.len() < MANY_SEGMENTS
                     || end - active.base_offset > MAX_OFFSETS_PER_SEGMENT)
         };

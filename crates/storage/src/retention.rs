@@ -18,6 +18,11 @@ const DOWNLOAD_MS: i64 = 300_000;
 /// The slowest download for which a snapshot is kept.
 const DOWNLOAD_BYTES_PER_MS: u64 = 256;
 
+/// Only whole segments can be deleted. So a small disk gets smaller ones: at least this many fit on it.
+const SEGMENTS_PER_DISK_MIN: u64 = 16;
+/// Even on a full disk, a segment may grow to this size.
+const SMALL_SEGMENT_BYTES: u64 = 1024 * 1024;
+
 /// How much history to keep. `None` means no limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Retention {
@@ -27,6 +32,9 @@ pub struct Retention {
     pub max_ms: Option<i64>,
     /// The records of this many milliseconds are kept, whatever the limits are.
     pub min_ms: Option<i64>,
+    /// The free space on the disk, if it is known. While the log and the snapshots take more than is free, neither `min_ms` nor a
+    /// reader keeps anything beyond the limits. Otherwise a user who writes fast could fill the disks of all voters.
+    pub free_bytes: Option<u64>,
 }
 
 impl Default for Retention {
@@ -35,6 +43,7 @@ impl Default for Retention {
             max_bytes: Some(100 * 1024 * 1024),
             max_ms: Some(7 * 24 * 3600 * 1000),
             min_ms: None,
+            free_bytes: None,
         }
     }
 }
@@ -46,6 +55,8 @@ pub struct CleanupResult {
     pub snapshots: Vec<OffsetAndEpoch>,
     /// Segments removed.
     pub segments: usize,
+    /// Whether the log and the snapshots took more space than was free.
+    pub was_disk_short: bool,
 }
 
 /// The snapshots that followers are fetching.
@@ -94,6 +105,9 @@ pub fn clean_unless_read(
     for id in ids.iter().filter(|id| log.own_snapshots.origin(**id) != Origin::Foreign) {
         bytes += snapshots.size_bytes(*id)?;
     }
+    let used = bytes + log.reader().size_bytes_from(0);
+    let space = retention.free_bytes.unwrap_or(u64::MAX).saturating_add(used);
+    log.segment_bytes_for_disk = (space / SEGMENTS_PER_DISK_MIN).max(SMALL_SEGMENT_BYTES);
     let mut keep_from = None::<OffsetAndEpoch>;
     // This opens each snapshot that it reaches, while appends wait.
     let mut own = ids.into_iter().filter(|id| !log.is_stray(*id)).peekable();
@@ -103,10 +117,12 @@ pub fn clean_unless_read(
                 now_ms.saturating_sub(it.last_contained_log_timestamp_ms()) < min_ms
             })
         };
-        if next.offset > high_watermark || retention.min_ms.is_some_and(is_recent) {
+        let of_log = log.reader().size_bytes_from(keep_from.map_or(0, |it| it.offset));
+        let has_room = bytes + of_log <= space / 2;
+        if next.offset > high_watermark || has_room && retention.min_ms.is_some_and(is_recent) {
             break;
         }
-        if in_use.contains(&old) {
+        if has_room && in_use.contains(&old) {
             let replaced_ms = snapshots.open(next)?.last_contained_log_timestamp_ms();
             let size = snapshots.size_bytes(old)? / DOWNLOAD_BYTES_PER_MS;
             let download_ms = DOWNLOAD_MS.saturating_add_unsigned(size);
@@ -114,7 +130,6 @@ pub fn clean_unless_read(
                 break;
             }
         }
-        let of_log = log.reader().size_bytes_from(keep_from.map_or(0, |it| it.offset));
         let too_large = retention.max_bytes.is_some_and(|max| bytes + of_log > max);
         let too_old = match retention.max_ms {
             Some(max_ms) => match snapshots.open(old) {
@@ -136,5 +151,5 @@ pub fn clean_unless_read(
     // The log first: its start must never be above the oldest remaining snapshot.
     let segments = log.advance_start(keep_from.offset)?;
     let snapshots = snapshots.remove_below(keep_from.offset)?;
-    Ok(CleanupResult { snapshots, segments })
+    Ok(CleanupResult { snapshots, segments, was_disk_short: used > space / 2 })
 }

@@ -132,6 +132,11 @@ impl Snapshots {
         self.dir.join(snapshot_file_name(id))
     }
 
+    /// The folder of the snapshots and the log.
+    pub fn dir(&self) -> &Path {
+        &self.dir
+    }
+
     /// Size of a snapshot in bytes.
     pub fn size_bytes(&self, id: OffsetAndEpoch) -> Result<u64, StorageError> {
         let path = self.path(id);

@@ -176,7 +176,7 @@ fn files_that_the_log_gave_up_stay_away() {
     let temp = tempfile::tempdir().expect("a directory");
     let mut node = with_snapshot(temp.path());
     write_snapshot(&node, OffsetAndEpoch { offset: 2, epoch: 1 });
-    let retention = Retention { max_bytes: Some(1), max_ms: None, min_ms: None };
+    let retention = Retention { max_bytes: Some(1), max_ms: None, min_ms: None, free_bytes: None };
     let cleaned = clean(&mut node.log, &node.snapshots, retention, 3, 0).expect("cleaned");
     assert_eq!(cleaned.snapshots, [SNAPSHOT]);
     assert!(node.log.check_in_place().expect("nothing is missing").is_empty());
@@ -370,7 +370,8 @@ fn retention_deletes_nothing_for_a_stray_snapshot() {
         let (source, stray) = (open(other.path()).snapshots, OffsetAndEpoch { offset, epoch });
         write(&source, stray);
         fs::copy(source.path(stray), node.snapshots.path(stray)).expect("copied");
-        let retention = Retention { max_bytes: Some(1), max_ms: None, min_ms: None };
+        let retention =
+            Retention { max_bytes: Some(1), max_ms: None, min_ms: None, free_bytes: None };
         clean(&mut node.log, &node.snapshots, retention, i64::MAX, 0).expect("cleaned");
         assert_eq!((node.reader.log_start(), node.snapshots.path(last).exists()), (0, true));
         node.log.check_in_place().expect("in place");
@@ -414,7 +415,7 @@ fn interrupted_copy_of_a_snapshot_replaces_nothing() {
     let copy = node.snapshots.path(OffsetAndEpoch { offset: 3, epoch: 1 });
     fs::write(&copy, "").expect("written");
     node.log.check_in_place().expect("nothing is missing");
-    let retention = Retention { max_bytes: Some(1), max_ms: None, min_ms: None };
+    let retention = Retention { max_bytes: Some(1), max_ms: None, min_ms: None, free_bytes: None };
     clean(&mut node.log, &node.snapshots, retention, 3, 0).expect("cleaned");
     assert!(node.log.find_foreign_file().is_some_and(|it| it.contains("may be incomplete")));
     drop(node);
@@ -430,7 +431,8 @@ fn retention_counts_the_segments_that_it_deletes() {
     // There is room for two snapshots, and two of the three segments.
     let room =
         2 * node.snapshots.size_bytes(SNAPSHOT).expect("written") + node.reader.size_bytes() - 1;
-    let retention = Retention { max_bytes: Some(room), max_ms: None, min_ms: None };
+    let retention =
+        Retention { max_bytes: Some(room), max_ms: None, min_ms: None, free_bytes: None };
     let cleaned = clean(&mut node.log, &node.snapshots, retention, 3, 0).expect("cleaned");
     assert_eq!(cleaned.snapshots, [SNAPSHOT]);
 }
@@ -501,7 +503,8 @@ fn size_of_a_copied_snapshot_deletes_no_history() {
     let mut node = with_three_batches(temp.path());
     (1..3).for_each(|it| write_own_snapshot(&node, OffsetAndEpoch { offset: it, epoch: 1 }));
     fs::write(node.snapshots.path(OffsetAndEpoch { offset: 3, epoch: 1 }), [0; 10_000]).unwrap();
-    let retention = Retention { max_bytes: Some(10_000), max_ms: None, min_ms: None };
+    let retention =
+        Retention { max_bytes: Some(10_000), max_ms: None, min_ms: None, free_bytes: None };
     clean(&mut node.log, &node.snapshots, retention, 3, 0).expect("cleaned");
     assert_eq!(node.reader.log_start(), 0);
 }

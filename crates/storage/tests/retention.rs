@@ -1,10 +1,11 @@
 //! Retention on a directory that Apache Kafka wrote, with and without readers.
 
 use crate::support::{load_fixture, open};
+use quorate_base::{OffsetAndEpoch, Prng};
 use quorate_protocol::batch::encode_data_batch;
 use quorate_storage::{
-    Disk, LogConfig, MemDisk, READ_GRACE_MS, Retention, SnapshotReads, clean, clean_unless_read,
-    open_log, segments_in,
+    Disk, LogConfig, MemDisk, READ_GRACE_MS, Retention, SnapshotReads, SnapshotVoters, clean,
+    clean_unless_read, open_log, segments_in,
 };
 use std::path::Path;
 use std::sync::Arc;
@@ -17,7 +18,7 @@ fn retention_keeps_snapshots_with_readers() {
     let ids = dir.snapshots.list().unwrap();
     assert!(ids.len() >= 3);
     let end = dir.log_end.offset;
-    let by_size = Retention { max_bytes: Some(1), max_ms: None, min_ms: None };
+    let by_size = Retention { max_bytes: Some(1), max_ms: None, min_ms: None, free_bytes: None };
     let mut reads = SnapshotReads::default();
     reads.note(ids[1], 5_000);
     let mut clean_at = |now_ms: i64| {
@@ -39,7 +40,7 @@ fn readers_keep_old_snapshot_for_limited_time() {
     let mut dir = open(&disk, 1).unwrap();
     let ids = dir.snapshots.list().unwrap();
     let end = dir.log_end.offset;
-    let by_size = Retention { max_bytes: Some(1), max_ms: None, min_ms: None };
+    let by_size = Retention { max_bytes: Some(1), max_ms: None, min_ms: None, free_bytes: None };
     let next = dir.snapshots.open(ids[1]).unwrap().last_contained_log_timestamp_ms();
     let mut clean_at = |now_ms: i64| {
         let in_use = [ids[0]];
@@ -58,15 +59,15 @@ fn retention_removes_old_snapshots_and_their_segments() {
     let ids = dir.snapshots.list().unwrap();
     let newest = *ids.last().unwrap();
     let end = dir.log_end.offset;
-    let all = Retention { max_bytes: None, max_ms: None, min_ms: None };
+    let all = Retention { max_bytes: None, max_ms: None, min_ms: None, free_bytes: None };
     let now = i64::MAX;
     let cleaned = clean(&mut dir.log, &dir.snapshots, all, end, now).unwrap();
     assert_eq!(cleaned, Default::default());
-    let by_size = Retention { max_bytes: Some(1), max_ms: None, min_ms: None };
+    let by_size = Retention { max_bytes: Some(1), max_ms: None, min_ms: None, free_bytes: None };
     let low = clean(&mut dir.log, &dir.snapshots, by_size, ids[2].offset, now).unwrap();
     assert_eq!(low.snapshots, ids[..2], "nothing above the high watermark is deleted");
     assert_eq!(dir.reader.log_start(), ids[2].offset);
-    let by_age = Retention { max_bytes: None, max_ms: Some(1), min_ms: None };
+    let by_age = Retention { max_bytes: None, max_ms: Some(1), min_ms: None, free_bytes: None };
     clean(&mut dir.log, &dir.snapshots, by_age, end, now).unwrap();
     assert_eq!(dir.snapshots.list().unwrap(), [newest]);
     assert_eq!((dir.reader.log_start(), dir.reader.log_end()), (newest.offset, end));
@@ -82,7 +83,7 @@ fn damaged_old_snapshot_does_not_stop_retention() {
     let ids = dir.snapshots.list().unwrap();
     let file = disk.open_write(&dir.snapshots.path(ids[1])).unwrap();
     file.write_at(&[0; 64], 0).unwrap();
-    let by_age = Retention { max_bytes: None, max_ms: Some(1), min_ms: None };
+    let by_age = Retention { max_bytes: None, max_ms: Some(1), min_ms: None, free_bytes: None };
     clean(&mut dir.log, &dir.snapshots, by_age, dir.log_end.offset, i64::MAX).unwrap();
     assert_eq!(dir.snapshots.list().unwrap(), ids[ids.len() - 1..]);
 }
@@ -92,7 +93,8 @@ fn recent_records_outlast_the_limit_of_the_size() {
     let mut dir = open(&load_fixture("4.3.0/controller-1"), 1).unwrap();
     let (ids, end) = (dir.snapshots.list().unwrap(), dir.log_end.offset);
     let written_ms = dir.snapshots.open(ids[1]).unwrap().last_contained_log_timestamp_ms();
-    let retention = Retention { max_bytes: Some(1), max_ms: None, min_ms: Some(1_000) };
+    let retention =
+        Retention { max_bytes: Some(1), max_ms: None, min_ms: Some(1_000), free_bytes: None };
     for (later_ms, deleted) in [(999, &[][..]), (1_000, &ids[..1])] {
         let cleaned = clean(&mut dir.log, &dir.snapshots, retention, end, written_ms + later_ms);
         assert_eq!(cleaned.unwrap().snapshots, deleted);
@@ -110,4 +112,32 @@ fn short_age_of_segments_does_not_use_up_the_files() {
         log.append(&encode_data_batch(offset, 1, now_ms, &["x"]), now_ms).unwrap();
     }
     assert_eq!(segments_in(disk.as_ref(), dir).unwrap().len(), 200);
+}
+
+/// The default segment is larger than this disk. A migration keeps hours of the log, and a reader keeps minutes.
+#[test]
+fn fast_writer_does_not_fill_the_disk() {
+    const DISK_BYTES: u64 = 16 << 20;
+    let value = "x".repeat(1 << 19);
+    for (min_ms, is_read) in [(None, false), (Some(i64::MAX), false), (None, true)] {
+        let disk = load_fixture("4.3.0/controller-1");
+        let mut dir = open(&disk, 1).unwrap();
+        let OffsetAndEpoch { offset: first, epoch } = dir.log_end;
+        let mut used = 0;
+        for offset in first..first + 40 {
+            dir.log.append(&encode_data_batch(offset, epoch, 0, &[&value]), 0).unwrap();
+            let id = OffsetAndEpoch { offset: dir.log.sync().unwrap(), epoch };
+            let writer = dir.snapshots.create(id, 0, 0, &SnapshotVoters::Static, &mut Prng::new(1));
+            writer.unwrap().finish().unwrap();
+            used = dir.reader.size_bytes();
+            assert!(used < DISK_BYTES * 6 / 10, "{used} bytes with {min_ms:?} and {is_read}");
+            let free_bytes = Some(DISK_BYTES - used);
+            let retention =
+                Retention { max_bytes: Some(1 << 20), max_ms: None, min_ms, free_bytes };
+            let in_use = if is_read { dir.snapshots.list().unwrap() } else { Vec::new() };
+            clean_unless_read(&mut dir.log, &dir.snapshots, retention, id.offset, 0, &in_use)
+                .unwrap();
+        }
+        assert_eq!(used > DISK_BYTES * 4 / 10, min_ms.is_some() || is_read, "what fits is kept");
+    }
 }

@@ -38,4 +38,4 @@ metadata:
 spec:
   replicas: 3
   roles: [controller]
-  storage: { type: persistent-claim, size: 1Gi }
+  storage: { type: persistent-claim, size: 10Gi }

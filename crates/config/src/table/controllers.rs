@@ -53,7 +53,7 @@ const QUORUM: &[Setting] = &[
 
 #[rustfmt::skip]
 const LOG: &[Setting] = &[
-    int("metadata.log.segment.bytes").default("1073741824").at_least(8_388_608).doc("Size at which a new segment of the metadata log is started."),
+    int("metadata.log.segment.bytes").default("1073741824").at_least(8_388_608).doc("Size at which a new segment of the metadata log is started. On a small disk, Quorate starts one after a sixteenth of the space."),
     int("internal.metadata.log.segment.bytes").at_least(1).internal().doc("Like `metadata.log.segment.bytes`, but without its lower limit; for tests."),
     long("metadata.log.segment.ms").default("604800000").at_least(1).doc("Age at which a new segment is started."),
     long("metadata.log.max.record.bytes.between.snapshots").default("20971520").at_least(1).doc("Bytes of new records after which a snapshot is written."),

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use quorate_base::{Incident, OffsetAndEpoch, Prng};
 use quorate_node::{Event, SnapshotJob};
 use quorate_node_io::{InstallError, LoadedSnapshot, SnapshotManager};
-use quorate_storage::{Retention, Snapshots, StorageError};
+use quorate_storage::{DiskSpace, Retention, Snapshots, StorageError};
 use std::collections::BTreeSet;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -250,13 +250,23 @@ impl Worker {
         let now_ms = (self.wall_ms)();
         let in_use = self.desk.in_use(now_ms);
         let snapshots = self.desk.snapshots().clone();
-        let Ok(retained) = self.disk.clean(snapshots, self.retention, now_ms, in_use) else {
+        // Some file systems report no size at all.
+        let space = DiskSpace::of(snapshots.dir()).ok().filter(|it| it.size_bytes > 0);
+        let retention = Retention { free_bytes: space.map(|it| it.free_bytes), ..self.retention };
+        let Ok(retained) = self.disk.clean(snapshots, retention, now_ms, in_use) else {
             return;
         };
         if let Some(start) = retained.start {
             let (snapshots, segments) =
                 (retained.cleaned.snapshots.len(), retained.cleaned.segments);
             tracing::info!(start, snapshots, segments, "deleted old snapshots and log segments");
+        }
+        if retained.cleaned.was_disk_short {
+            tracing::warn!(
+                free_bytes = retention.free_bytes,
+                "the metadata took more space than is free on its disk. So old snapshots were deleted, even if a follower or a migration \
+                 from ZooKeeper needs them. Enlarge the disk. `quorate history` shows who makes many changes"
+            );
         }
         if let Some(error) = &retained.failure {
             tracing::warn!(%error, "old snapshots or segments could not be deleted");

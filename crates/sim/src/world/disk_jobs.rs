@@ -300,8 +300,12 @@ impl World {
             // A clock that jumps far enough has the same effect: followers find a part of a snapshot missing.
             in_use.clear();
         }
-        let retention =
-            Retention { max_bytes: self.options.retention_bytes, max_ms: None, min_ms: None };
+        let retention = Retention {
+            max_bytes: self.options.retention_bytes,
+            max_ms: None,
+            min_ms: None,
+            free_bytes: None,
+        };
         if !self.disk_flush(id) {
             return;
         }
