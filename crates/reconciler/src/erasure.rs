@@ -75,18 +75,9 @@ impl Observed {
 pub(crate) fn waits_for_election(seen: &Observed, id: NodeId) -> bool {
     let may_lead = match &seen.metadata {
         Some(_) => seen.broker(id).is_some_and(|it| it.before_empty_start.is_some()),
-        None => seen.queue.founding == Founding::Done && !quorum_may_need(seen, id),
+        None => seen.queue.founding == Founding::Done,
     };
     may_lead && seen.is_broker_without_claims(id)
-}
-
-/// Whether a node is a controller, and too few others run.
-fn quorum_may_need(seen: &Observed, id: NodeId) -> bool {
-    let all = Vec::from_iter(
-        seen.nodes().filter(|it| seen.roles(*it).is_some_and(|it| it.is_controller)),
-    );
-    let running = all.iter().filter(|it| seen.has_ready_pod(**it)).count();
-    all.contains(&id) && running < majority(all.len())
 }
 
 /// Says how a broker that [waits for an election](waits_for_election) gets its claims.
