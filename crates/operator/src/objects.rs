@@ -114,9 +114,9 @@ pub fn annotation<'a>(object: &'a impl ResourceExt, key: &str) -> Option<&'a str
     object.annotations().get(key).map(String::as_str)
 }
 
-/// Whether an annotation is `true`.
+/// Whether an annotation is `true`, in any case, as in Strimzi.
 pub fn is_set(object: &impl ResourceExt, key: &str) -> bool {
-    annotation(object, key) == Some("true")
+    annotation(object, key).is_some_and(|it| it.eq_ignore_ascii_case("true"))
 }
 
 /// The node that a pod or claim belongs to: the number at the end of its name.
@@ -156,4 +156,14 @@ mod tests {
         assert_eq!(node_ids("[x, -1, 99999999999, 2]"), [NodeId(2)]);
         assert!(node_ids("").is_empty());
     }
+}
+
+#[cfg(test)]
+#[test]
+fn annotation_is_true_in_any_case() {
+    let is_paused = |value| {
+        let object = serde_json::json!({ "metadata": { "annotations": { PAUSE: value } } });
+        is_set(&serde_json::from_value::<DynamicObject>(object).unwrap(), PAUSE)
+    };
+    assert_eq!(["true", "True", "false"].map(is_paused), [true, true, false]);
 }

@@ -26,9 +26,16 @@ const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 
 /// What a `Kafka` resource wants, without the automatic rebalances that have templates. If a setting is invalid, `object` gets
 /// the last valid ones, so that lost pods still come back. Leaving out only that setting could shorten a retention.
-pub fn kafka_spec(object: &mut DynamicObject, queue: &Queue) -> KafkaSpec {
-    let has_quorate = queue.shapes.values().any(|it| it.roles.is_controller && !it.roles.is_broker);
-    let has_kafka = queue.shapes.values().any(|it| it.roles.is_controller && it.roles.is_broker);
+pub fn kafka_spec(
+    object: &mut DynamicObject,
+    queue: &Queue,
+    pools: &BTreeMap<String, NodePool>,
+) -> KafkaSpec {
+    // Before an adoption, the queue has no shapes.
+    let new = pools.values().filter(|_| queue.shapes.is_empty()).map(|it| &it.shape);
+    let controllers = queue.shapes.values().chain(new).filter(|it| it.roles.is_controller);
+    let has_quorate = controllers.clone().any(|it| !it.roles.is_broker);
+    let has_kafka = controllers.clone().any(|it| it.roles.is_broker);
     let check = |it: &_| {
         invalid_value(it, has_quorate).or_else(|| too_few_connections(it).filter(|_| has_kafka))
     };

@@ -147,7 +147,7 @@ mod tests {
         let mut edit = |config: &Value| {
             let object = json!({ "metadata": {}, "spec": { "kafka": { "config": config } } });
             let mut object = serde_json::from_value(object).unwrap();
-            let spec = crate::specs::kafka_spec(&mut object, &queue);
+            let spec = crate::specs::kafka_spec(&mut object, &queue, &BTreeMap::new());
             queue.valid_config = spec.valid_config;
             (json!(settings(&object.data["spec"])), spec.invalid_config.is_some())
         };
@@ -200,14 +200,31 @@ mod tests {
             let roles = &mut queue.shapes.entry("a".to_owned()).or_default().roles;
             (roles.is_controller, roles.is_broker) = (true, is_broker);
             let object = json!({ "metadata": {}, "spec": { "kafka": { "config": { "max.connections": limit } } } });
-            let spec =
-                crate::specs::kafka_spec(&mut serde_json::from_value(object).unwrap(), &queue);
+            let spec = crate::specs::kafka_spec(
+                &mut serde_json::from_value(object).unwrap(),
+                &queue,
+                &BTreeMap::new(),
+            );
             assert_eq!(spec.invalid_config.is_some(), spec.dynamic_settings.is_empty());
             spec.invalid_config.is_none()
         };
         assert_eq!(
             [is_stored(true, 99), is_stored(true, 100), is_stored(false, 99)],
             [false, true, true]
+        );
+    }
+
+    #[test]
+    fn limit_is_refused_before_an_adoption() {
+        let object =
+            |spec| serde_json::from_value(json!({ "metadata": {}, "spec": spec })).unwrap();
+        let pool = crate::specs::pool(&object(json!({ "roles": ["broker", "controller"] })));
+        let mut kafka = object(json!({ "kafka": { "config": { "max.connections": 1 } } }));
+        let pools = [("a".to_owned(), pool)].into();
+        assert!(
+            crate::specs::kafka_spec(&mut kafka, &Default::default(), &pools)
+                .invalid_config
+                .is_some()
         );
     }
 
