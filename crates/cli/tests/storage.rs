@@ -353,3 +353,12 @@ fn start_script_begins_no_new_static_quorum() {
     format(&node, &[]);
     assert!(format(&node, &["-g", "--only-join"]).out.contains("already formatted"));
 }
+
+#[test]
+fn proxy_is_no_voter_to_join() {
+    let proxy = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = proxy.local_addr().unwrap();
+    std::thread::spawn(move || proxy.incoming().for_each(drop));
+    let node = Node::new(1, &format!("controller.quorum.voters=1@127.0.0.1:9093,2@{address}"));
+    format(&node, &["-g", "--only-join"]).assert_err(3, "no other voter responds");
+}

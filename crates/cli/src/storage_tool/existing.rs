@@ -52,17 +52,17 @@ pub fn check(
     let asked: Vec<String> = others.iter().map(|it| it.address.clone()).collect();
     let client = client_options(args, &asked, client)?;
     // In parallel: each may take seconds, and all of them may be down.
-    let answers: Vec<Answer> = std::thread::scope(|scope| {
+    let answers: Vec<_> = std::thread::scope(|scope| {
         let ask = |it: &peers::Peer| {
             let (address, client) = ([(it.id, it.address.clone())], &client);
             scope.spawn(move || probe(&address, cluster_id, client))
         };
         let running: Vec<_> = others.iter().map(ask).collect();
         let answers = running.into_iter().filter_map(|it| it.join().ok());
-        answers.flatten().map(|it| it.answer).collect()
+        answers.flatten().collect()
     });
-    for answer in answers {
-        let (address, epoch) = match answer {
+    for probed in answers {
+        let (address, epoch) = match probed.answer {
             Answer::NotThisQuorum(why) if begins_alone => {
                 eprintln!(
                     "WARNING: {} names a node that is not a controller of cluster {cluster_id}: {why}. If node {} has lost its disk, do \
@@ -79,6 +79,13 @@ pub fn check(
                 continue;
             }
             Answer::NoAnswer(_) | Answer::NotThisQuorum(_) => continue,
+            // A proxy accepts connections also while its voter is down.
+            Answer::Silent(_) | Answer::KnowsNoLeader(_)
+                if args.has("only-join")
+                    && Connection::connect(&probed.address, client.clone()).is_err() =>
+            {
+                continue;
+            }
             _ if is_static => return Ok(true),
             Answer::Leader { address, epoch } => (address, epoch),
             Answer::AccessDenied(why) if begins_alone => {
