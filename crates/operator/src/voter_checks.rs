@@ -3,7 +3,7 @@
 
 use crate::kafka_reader::RunningKafka;
 use quorate_base::NodeId;
-use quorate_ops::stop_node::enough_can_vote;
+use quorate_ops::stop_node::{enough_can_vote, is_follower_without_vote};
 use quorate_ops::{Controller, ControllerInfo, ObservedQuorum, Program, majority};
 use quorate_questions::{TIMEOUT, ask_all, check_rest, report};
 use quorate_reconciler::Observed;
@@ -47,7 +47,11 @@ impl RunningKafka {
             Ok(asked) => asked,
             Err(why) => return Some(why),
         };
-        let unable = asked.voters.keys().copied().filter(|id| cannot_vote(&asked, *id));
+        let unable = asked
+            .voters
+            .keys()
+            .copied()
+            .filter(|id| enough_can_vote(&asked.reports, &[*id], 1).is_err());
         seen.metadata.as_mut()?.quorum.unable_to_vote = unable.collect();
         None
     }
@@ -82,17 +86,12 @@ impl RunningKafka {
         id: NodeId,
         absence: Absence,
     ) -> Result<(), String> {
-        // The quorum loses nothing with such a follower, and its restart may be the repair.
-        if id != asked.leader_id && cannot_vote(asked, id) {
+        if is_follower_without_vote(asked, id) {
             return Ok(());
         }
         let voters = asked.voters.len() - usize::from(absence == Absence::Removal);
         check_rest(asked, &self.options, id, majority(voters))
     }
-}
-
-fn cannot_vote(asked: &ObservedQuorum, id: NodeId) -> bool {
-    enough_can_vote(&asked.reports, &[id], 1).is_err()
 }
 
 #[cfg(test)]

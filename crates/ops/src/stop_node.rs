@@ -52,6 +52,11 @@ pub fn enough_can_vote(reports: &Reports, voters: &[NodeId], needed: usize) -> R
     }
 }
 
+/// Whether `id` is a follower that cannot vote. The quorum loses nothing with it, and its restart may be the repair.
+pub fn is_follower_without_vote(observed: &ObservedQuorum, id: NodeId) -> bool {
+    id != observed.leader_id && enough_can_vote(&observed.reports, &[id], 1).is_err()
+}
+
 /// Fails if `id` is a voter, and a working voter has not shown its settings. Most checks would then pass without a result.
 pub fn voters_are_known(observed: &ObservedQuorum, id: NodeId) -> Result<(), String> {
     let stop = crate::stop_controller(observed, id);

@@ -12,7 +12,7 @@ use quorate_config::address::parse_listener;
 use quorate_ops::calls::electors;
 use quorate_ops::names::printable;
 use quorate_ops::report::{NodeReport, Question};
-use quorate_ops::stop_node::{enough_can_vote, migration_can_continue, voters_are_known};
+use quorate_ops::stop_node::{is_follower_without_vote, migration_can_continue, voters_are_known};
 use quorate_ops::voter_changes::{
     has_own_id, leader_adds_unchecked, leader_removes_unchecked, may_add, may_remove,
 };
@@ -302,8 +302,7 @@ fn check_removal(quorum: &Quorum, observed: &ObservedQuorum, id: NodeId) -> Resu
     if observed.is_static() || !observed.voters.contains_key(&id) {
         return Ok(());
     }
-    if id != observed.leader_id && enough_can_vote(&observed.reports, &[id], 1).is_err() {
-        // The quorum loses nothing with it.
+    if is_follower_without_vote(observed, id) {
         return Ok(());
     }
     let needed = majority(observed.voters.len() - 1);
