@@ -152,14 +152,19 @@ impl OperatedCluster {
         mut check: impl FnMut(&mut PodProcesses) -> TestResult<T>,
     ) -> TestResult<T> {
         let result = wait_for(what, Duration::from_secs(600), || {
-            if self.kills.is_some() {
-                self.kill_operator()?;
+            if self.kills.is_some()
+                && let Err(failure) = self.kill_operator()
+            {
+                // Without an operator, waiting does not help.
+                return Ok(Err(failure));
             }
             self.kubelet.sync(&self.objects)?;
             // Each round lists all pods, and the JVMs need the CPU more.
-            check(&mut self.kubelet.runner).inspect_err(|_| std::thread::sleep(POLL_PAUSE))
+            check(&mut self.kubelet.runner).map(Ok).inspect_err(|_| std::thread::sleep(POLL_PAUSE))
         });
-        result.map_err(|it| Failure(format!("{it}\n{}", self.operator.log_tail())))
+        result
+            .and_then(|it| it)
+            .map_err(|it| Failure(format!("{it}\n{}", self.operator.log_tail())))
     }
 
     /// Waits until the `Kafka` resource is ready with its present spec, and returns its status.
