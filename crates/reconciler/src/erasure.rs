@@ -77,7 +77,8 @@ pub(crate) fn waits_for_election(seen: &Observed, id: NodeId) -> bool {
         Some(_) => seen.broker(id).is_some_and(|it| it.before_empty_start.is_some()),
         None => seen.queue.founding == Founding::Done,
     };
-    may_lead && seen.is_broker_without_claims(id)
+    // This rule would hide the mutant for nodes with both roles.
+    may_lead && seen.is_broker_without_claims(id) && !mutated!(seen, StartsEmptyVoters)
 }
 
 /// Says how a broker that [waits for an election](waits_for_election) gets its claims.

@@ -172,6 +172,15 @@ fn node_with_both_roles_waits_while_the_operator_is_cut_off() {
 }
 
 #[test]
+fn node_with_both_roles_waits_while_most_controllers_are_down() {
+    let mut world = running(&Scenario { is_combined: true, ..Scenario::default() });
+    world.lose_pods(&[1, 2]);
+    world.forget_claims(LAST);
+    world.when(|it| it.is_cut_off = true);
+    assert!(!world.truth.claims.contains(&LAST));
+}
+
+#[test]
 fn scale_down_keeps_no_quorum_that_is_about_to_lose_its_log() {
     let mut world = with_controllers(3);
     world.truth.ending_claims.insert(NodeId(10));
