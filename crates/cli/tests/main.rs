@@ -1,6 +1,7 @@
 //! The tests of this crate. They are one program, because each program takes seconds to compile and link.
 
 // Shared code.
+mod full_disk;
 mod scripted_brokers;
 mod support;
 

@@ -22,6 +22,8 @@ const DOWNLOAD_BYTES_PER_MS: u64 = 256;
 const SEGMENTS_PER_DISK_MIN: u64 = 16;
 /// Even on a full disk, a segment may grow to this size.
 const SMALL_SEGMENT_BYTES: u64 = 1024 * 1024;
+/// The room for the records until the next cleanup is a quarter of the space, but at most this.
+const RESERVE_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 
 /// How much history to keep. `None` means no limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -32,8 +34,8 @@ pub struct Retention {
     pub max_ms: Option<i64>,
     /// The records of this many milliseconds are kept, whatever the limits are.
     pub min_ms: Option<i64>,
-    /// The free space on the disk, if it is known. While the log and the snapshots take more than is free, neither `min_ms` nor a
-    /// reader keeps anything beyond the limits. Otherwise a user who writes fast could fill the disks of all voters.
+    /// The free space on the disk, if it is known. The next records and snapshots need room, so it overrides the other fields and
+    /// all readers. Otherwise a user who writes fast could fill the disks of all voters.
     pub free_bytes: Option<u64>,
 }
 
@@ -55,7 +57,7 @@ pub struct CleanupResult {
     pub snapshots: Vec<OffsetAndEpoch>,
     /// Segments removed.
     pub segments: usize,
-    /// Whether the log and the snapshots took more space than was free.
+    /// Whether a larger disk would have kept some of this.
     pub was_disk_short: bool,
 }
 
@@ -101,34 +103,33 @@ pub fn clean_unless_read(
     in_use: &[OffsetAndEpoch],
 ) -> Result<CleanupResult, StorageError> {
     let ids = snapshots.list()?;
-    let mut bytes = 0;
+    let (mut bytes, mut newest_bytes) = (0, 0);
     for id in ids.iter().filter(|id| log.own_snapshots.origin(**id) != Origin::Foreign) {
-        bytes += snapshots.size_bytes(*id)?;
+        newest_bytes = snapshots.size_bytes(*id)?;
+        bytes += newest_bytes;
     }
     let used = bytes + log.reader().size_bytes_from(0);
     let space = retention.free_bytes.unwrap_or(u64::MAX).saturating_add(used);
     log.segment_bytes_for_disk = (space / SEGMENTS_PER_DISK_MIN).max(SMALL_SEGMENT_BYTES);
-    let mut keep_from = None::<OffsetAndEpoch>;
+    let reserve = 2 * newest_bytes + (space / 4).min(RESERVE_BYTES_MAX);
+    let (mut keep_from, mut was_disk_short) = (None::<OffsetAndEpoch>, false);
     // This opens each snapshot that it reaches, while appends wait.
     let mut own = ids.into_iter().filter(|id| !log.is_stray(*id)).peekable();
     while let (Some(old), Some(&next)) = (own.next(), own.peek()) {
+        if next.offset > high_watermark {
+            break;
+        }
+        let of_log = log.reader().size_bytes_from(keep_from.map_or(0, |it| it.offset));
+        let is_nearly_full = bytes + of_log + reserve > space;
         let is_recent = |min_ms| {
             snapshots.open(next).is_ok_and(|it| {
                 now_ms.saturating_sub(it.last_contained_log_timestamp_ms()) < min_ms
             })
         };
-        let of_log = log.reader().size_bytes_from(keep_from.map_or(0, |it| it.offset));
-        let has_room = bytes + of_log <= space / 2;
-        if next.offset > high_watermark || has_room && retention.min_ms.is_some_and(is_recent) {
+        let is_needed = retention.min_ms.is_some_and(is_recent)
+            || in_use.contains(&old) && may_still_download(snapshots, old, next, now_ms)?;
+        if is_needed && !is_nearly_full {
             break;
-        }
-        if has_room && in_use.contains(&old) {
-            let replaced_ms = snapshots.open(next)?.last_contained_log_timestamp_ms();
-            let size = snapshots.size_bytes(old)? / DOWNLOAD_BYTES_PER_MS;
-            let download_ms = DOWNLOAD_MS.saturating_add_unsigned(size);
-            if now_ms.saturating_sub(replaced_ms) < download_ms {
-                break;
-            }
         }
         let too_large = retention.max_bytes.is_some_and(|max| bytes + of_log > max);
         let too_old = match retention.max_ms {
@@ -141,9 +142,11 @@ pub fn clean_unless_read(
             },
             None => false,
         };
-        if !too_large && !too_old {
+        let is_due = !is_needed && (too_large || too_old);
+        if !is_due && !is_nearly_full {
             break;
         }
+        was_disk_short |= !is_due;
         bytes = bytes.saturating_sub(snapshots.size_bytes(old)?);
         keep_from = Some(next);
     }
@@ -151,5 +154,18 @@ pub fn clean_unless_read(
     // The log first: its start must never be above the oldest remaining snapshot.
     let segments = log.advance_start(keep_from.offset)?;
     let snapshots = snapshots.remove_below(keep_from.offset)?;
-    Ok(CleanupResult { snapshots, segments, was_disk_short: used > space / 2 })
+    Ok(CleanupResult { snapshots, segments, was_disk_short })
+}
+
+/// Whether a follower that began to download `old` before `next` replaced it may need more time.
+fn may_still_download(
+    snapshots: &Snapshots,
+    old: OffsetAndEpoch,
+    next: OffsetAndEpoch,
+    now_ms: i64,
+) -> Result<bool, StorageError> {
+    let replaced_ms = snapshots.open(next)?.last_contained_log_timestamp_ms();
+    let size = snapshots.size_bytes(old)? / DOWNLOAD_BYTES_PER_MS;
+    let download_ms = DOWNLOAD_MS.saturating_add_unsigned(size);
+    Ok(now_ms.saturating_sub(replaced_ms) < download_ms)
 }

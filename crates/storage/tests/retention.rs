@@ -119,7 +119,13 @@ fn short_age_of_segments_does_not_use_up_the_files() {
 fn fast_writer_does_not_fill_the_disk() {
     const DISK_BYTES: u64 = 16 << 20;
     let value = "x".repeat(1 << 19);
-    for (min_ms, is_read) in [(None, false), (Some(i64::MAX), false), (None, true)] {
+    let small = Some(1 << 20);
+    for (max_bytes, min_ms, is_read) in [
+        (small, None, false),
+        (small, Some(i64::MAX), false),
+        (small, None, true),
+        (None, None, false),
+    ] {
         let disk = load_fixture("4.3.0/controller-1");
         let mut dir = open(&disk, 1).unwrap();
         let OffsetAndEpoch { offset: first, epoch } = dir.log_end;
@@ -130,14 +136,17 @@ fn fast_writer_does_not_fill_the_disk() {
             let writer = dir.snapshots.create(id, 0, 0, &SnapshotVoters::Static, &mut Prng::new(1));
             writer.unwrap().finish().unwrap();
             used = dir.reader.size_bytes();
-            assert!(used < DISK_BYTES * 6 / 10, "{used} bytes with {min_ms:?} and {is_read}");
+            assert!(used < DISK_BYTES * 8 / 10, "{used} bytes with {min_ms:?} and {is_read}");
             let free_bytes = Some(DISK_BYTES - used);
-            let retention =
-                Retention { max_bytes: Some(1 << 20), max_ms: None, min_ms, free_bytes };
+            let retention = Retention { max_bytes, max_ms: None, min_ms, free_bytes };
             let in_use = if is_read { dir.snapshots.list().unwrap() } else { Vec::new() };
             clean_unless_read(&mut dir.log, &dir.snapshots, retention, id.offset, 0, &in_use)
                 .unwrap();
         }
-        assert_eq!(used > DISK_BYTES * 4 / 10, min_ms.is_some() || is_read, "what fits is kept");
+        assert_eq!(
+            used > DISK_BYTES * 6 / 10,
+            max_bytes.is_none() || min_ms.is_some() || is_read,
+            "what fits is kept"
+        );
     }
 }

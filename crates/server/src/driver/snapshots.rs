@@ -16,6 +16,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+/// With less free space, a start applies the retention first.
+const START_BYTES_MIN: u64 = 8 << 20;
+/// How long that start waits for the deletions, which run in the background.
+const DELETIONS_TIME: Duration = Duration::from_secs(3);
 /// How often retention is applied, in addition to after each snapshot.
 const RETENTION_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -80,7 +84,7 @@ impl SnapshotThread {
         let SnapshotTools { snapshots, disk, core, retention, wall_ms, prng, telemetry } = tools;
         let desk = SnapshotManager::new(snapshots, prng, wall_ms());
         let reads = QueuedReads::default();
-        let worker = Worker {
+        let mut worker = Worker {
             reads: reads.clone(),
             desk,
             disk,
@@ -90,6 +94,7 @@ impl SnapshotThread {
             telemetry: telemetry.clone(),
             verified: None,
         };
+        worker.make_room();
         let thread =
             std::thread::Builder::new().name("quorate-snapshot".to_owned()).spawn(move || {
                 let _guard = guard;
@@ -245,14 +250,29 @@ impl Worker {
         }
     }
 
+    fn free_bytes(&self) -> Option<u64> {
+        let space = DiskSpace::of(self.desk.snapshots().dir()).ok()?;
+        // Some file systems report no size at all.
+        (space.size_bytes > 0).then_some(space.free_bytes)
+    }
+
+    /// On a full disk, the first vote or record would end the process long before the first cleanup.
+    fn make_room(&mut self) {
+        let deadline = Instant::now() + DELETIONS_TIME;
+        // A cleanup that cannot write `leader-epoch-checkpoint` leaves the snapshots to the next one.
+        while self.free_bytes().is_some_and(|it| it < START_BYTES_MIN) && Instant::now() < deadline
+        {
+            self.retain();
+            std::thread::sleep(DELETIONS_TIME / 10);
+        }
+    }
+
     /// Deletes what retention allows. The disk thread does it, because it owns the log.
     fn retain(&mut self) {
         let now_ms = (self.wall_ms)();
         let in_use = self.desk.in_use(now_ms);
         let snapshots = self.desk.snapshots().clone();
-        // Some file systems report no size at all.
-        let space = DiskSpace::of(snapshots.dir()).ok().filter(|it| it.size_bytes > 0);
-        let retention = Retention { free_bytes: space.map(|it| it.free_bytes), ..self.retention };
+        let retention = Retention { free_bytes: self.free_bytes(), ..self.retention };
         let Ok(retained) = self.disk.clean(snapshots, retention, now_ms, in_use) else {
             return;
         };
@@ -264,8 +284,8 @@ impl Worker {
         if retained.cleaned.was_disk_short {
             tracing::warn!(
                 free_bytes = retention.free_bytes,
-                "the metadata took more space than is free on its disk. So old snapshots were deleted, even if a follower or a migration \
-                 from ZooKeeper needs them. Enlarge the disk. `quorate history` shows who makes many changes"
+                "the disk is nearly full. So old snapshots and segments were deleted early, although a follower, a backup or a migration \
+                 from ZooKeeper may need them. Enlarge the disk. `quorate history` shows who makes many changes"
             );
         }
         if let Some(error) = &retained.failure {

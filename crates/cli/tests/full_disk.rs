@@ -1,0 +1,49 @@
+//! A controller on a small file system of its own.
+#![cfg(target_os = "linux")]
+
+use std::process::Command;
+
+/// Writes some history, fills the rest of the disk, and starts again. `$0` is the program.
+const SCRIPT: &str = r#"
+set -e
+mount -t tmpfs -o size=16m small /mnt
+cat > /mnt/config <<END
+process.roles=controller
+node.id=1
+listeners=CONTROLLER://127.0.0.1:9093
+controller.listener.names=CONTROLLER
+controller.quorum.bootstrap.servers=127.0.0.1:9093
+log.dirs=/mnt/log
+metadata.max.idle.interval.ms=1
+metadata.log.max.record.bytes.between.snapshots=500
+END
+ip link set lo up
+"$0" storage format -t MkU3OEVBNTcwNTJENDM2Qg -c /mnt/config --standalone
+snapshots() { ls /mnt/log/__cluster_metadata-0/*.checkpoint; }
+"$0" server /mnt/config &
+until [ "$(snapshots | wc -l)" -gt 100 ]; do kill -0 $!; sleep 0.1; done
+kill $!; wait $!
+newest=$(snapshots | tail -n 1)
+cat /dev/zero > /mnt/rest || true
+"$0" server /mnt/config &
+while [ "$(snapshots | tail -n 1)" = "$newest" ]; do kill -0 $!; sleep 0.1; done
+"#;
+
+#[test]
+fn start_on_a_full_disk_deletes_history() {
+    let mut command = Command::new("timeout");
+    command.args([
+        "-s",
+        "KILL",
+        "120",
+        "unshare",
+        "--map-root-user",
+        "--mount",
+        "--net",
+        "--pid",
+        "--kill-child",
+    ]);
+    let ended =
+        command.args(["bash", "-c", SCRIPT, env!("CARGO_BIN_EXE_quorate")]).output().unwrap();
+    assert!(ended.status.success(), "{}", String::from_utf8_lossy(&ended.stderr));
+}
