@@ -33,6 +33,8 @@ pub enum Incident {
     UncleanElection,
     /// A broker cannot register, or could not register again. Or the broker of a combined node does not run.
     BrokerRejected,
+    /// A broker sends heartbeats, but applies no more metadata.
+    BrokerStuck,
     /// A dynamic setting names a key or trust store that this controller does not use.
     StoreIgnored,
     /// The last snapshot could not be written, so the log grows.
@@ -49,7 +51,7 @@ pub enum Incident {
 
 impl Incident {
     /// All kinds, the most urgent first.
-    pub const ALL: [Incident; 13] = [
+    pub const ALL: [Incident; 14] = [
         Incident::SecondQuorum,
         Incident::NoLeader,
         Incident::DuplicateNode,
@@ -57,6 +59,7 @@ impl Incident {
         Incident::ControllersDenied,
         Incident::UncleanElection,
         Incident::BrokerRejected,
+        Incident::BrokerStuck,
         Incident::StoreIgnored,
         Incident::SnapshotFails,
         Incident::BalancerFails,
@@ -89,6 +92,7 @@ impl Incident {
             Incident::CertificateExpires => {
                 ("certificate_expires", "A certificate or credential expires")
             }
+            Incident::BrokerStuck => ("broker_stuck", "A broker does not follow the metadata"),
             Incident::SnapshotFails => ("snapshot_fails", "A snapshot cannot be written"),
             Incident::BalancerFails => ("balancer_fails", "The balancer does not run"),
             Incident::StoreIgnored => ("store_ignored", "A key or trust store is not used"),

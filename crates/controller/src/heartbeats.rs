@@ -7,6 +7,9 @@ use quorate_metadata::Cluster;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+/// A broker that applies no metadata is reported each time this has passed.
+const STUCK_AFTER: Duration = Duration::from_secs(30);
+
 /// Sessions and heartbeat states of brokers.
 ///
 /// As in Kafka, the two are separate. A session belongs to a broker id and epoch, and starts with the first contact. A
@@ -28,6 +31,8 @@ struct BrokerHeartbeatState {
     fenced: bool,
     /// Highest offset that the broker has reported as replayed; `None` before its first heartbeat.
     metadata_offset: Option<Offset>,
+    /// When it is reported, if it stays behind at that offset.
+    stuck_at: Option<Time>,
     /// Offset of the last record that moved its leaderships. The broker may stop once every active broker has read that
     /// far. `None` while it is not shutting down.
     controlled_shutdown_offset: Option<Offset>,
@@ -60,6 +65,7 @@ impl Heartbeats {
             let standing = BrokerHeartbeatState {
                 fenced: broker.fenced,
                 metadata_offset: None,
+                stuck_at: None,
                 controlled_shutdown_offset: None,
                 registered_at: registered_at.get(&broker.id).copied().unwrap_or(broker.epoch),
             };
@@ -84,6 +90,7 @@ impl Heartbeats {
         let standing = BrokerHeartbeatState {
             fenced,
             metadata_offset,
+            stuck_at: None,
             controlled_shutdown_offset: None,
             registered_at,
         };
@@ -126,6 +133,25 @@ impl Heartbeats {
         if let Some(last) = self.contacts.remove(&(broker, epoch)) {
             self.by_age.remove(&(last, (broker, epoch)));
         }
+    }
+
+    /// Whether to report that an unfenced broker stays at `offset`, although the committed log ends later. Call this before
+    /// [`Heartbeats::touch`].
+    pub(crate) fn check_stuck(
+        &mut self,
+        now: Time,
+        broker: NodeId,
+        offset: Offset,
+        committed_end: Offset,
+    ) -> bool {
+        let Some(state) = self.states.get_mut(&broker) else { return false };
+        if state.fenced || state.metadata_offset != Some(offset) || offset >= committed_end - 1 {
+            state.stuck_at = None;
+            return false;
+        }
+        let is_due = state.stuck_at.take_if(|at| *at <= now).is_some();
+        state.stuck_at.get_or_insert(now + STUCK_AFTER);
+        is_due
     }
 
     /// Records the state after a heartbeat.

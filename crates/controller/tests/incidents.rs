@@ -152,3 +152,22 @@ fn unclean_election_is_reported_once_when_committed() {
     let lines = reported(&world, Incident::UncleanElection);
     assert!(lines.len() == 1 && lines[0].contains("t-0 (now led by 2)"), "{lines:?}");
 }
+
+#[test]
+fn broker_that_applies_no_metadata_is_reported() {
+    for (progress, lines) in [(0, 1), (1, 0)] {
+        let mut world = World::active(30);
+        let broker_epoch = world.bring_up(1);
+        for second in 0..40 {
+            world.wait(SECOND);
+            let request = quorate_protocol::messages::BrokerHeartbeatRequest {
+                broker_id: 1,
+                broker_epoch,
+                current_metadata_offset: broker_epoch + progress * second / 4,
+                ..Default::default()
+            };
+            world.ask(ControllerRequest::BrokerHeartbeat(request));
+        }
+        assert_eq!(reported(&world, Incident::BrokerStuck).len(), lines);
+    }
+}

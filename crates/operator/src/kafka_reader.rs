@@ -12,7 +12,7 @@ use quorate_client::{
 };
 use quorate_metadata::{ConfigResource, Image};
 use quorate_ops::replacement::{Step, next_step};
-use quorate_ops::stop_brokers::{check_no_empty_broker, may_stop_brokers};
+use quorate_ops::stop_brokers::{check_no_empty_broker, check_successors, may_stop_brokers};
 use quorate_ops::{ObservedQuorum, may_stop};
 use quorate_reconciler::{Broker, Metadata, Quorum, Voter};
 use std::collections::{BTreeMap, BTreeSet};
@@ -135,7 +135,9 @@ impl RunningKafka {
             })?;
             self.check_absence(controllers, *voter, Absence::Restart)?;
         }
-        may_stop_brokers(&self.image, min_insync_replicas, &Vec::from_iter(nodes.iter().copied()))
+        let nodes = Vec::from_iter(nodes.iter().copied());
+        may_stop_brokers(&self.image, min_insync_replicas, &nodes)?;
+        check_successors(&self.image, &self.quorum, &nodes)
     }
 
     /// What the reconciler needs. `replicas` is the summary of the last look.

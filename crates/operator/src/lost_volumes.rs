@@ -4,6 +4,7 @@ use quorate_base::NodeId;
 use quorate_metadata::Image;
 use quorate_ops::ObservedQuorum;
 use quorate_ops::last_replicas::{Hold, hold_without_disks};
+use quorate_ops::stop_brokers::brokers_without_fetch;
 use quorate_ops::what_if::TopicPartition;
 use quorate_reconciler::Observed;
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,11 +37,7 @@ fn waits(image: &Image, empty: &BTreeSet<NodeId>, is_settled: bool) -> BTreeMap<
 
 /// Whether each broker that the metadata lists as working still runs. After a power cut, a dead one leads until its session ends.
 fn is_settled(image: &Image, quorum: &ObservedQuorum) -> bool {
-    let all = quorum.voters.values().chain(&quorum.observers);
-    let fetching = Vec::from_iter(
-        all.filter(|it| it.fetched_within(quorum.fetch_timeout())).map(|it| it.key.id),
-    );
-    image.cluster.brokers().all(|it| it.fenced || fetching.contains(&it.id))
+    brokers_without_fetch(image, quorum).is_empty()
 }
 
 fn advice(hold: Hold) -> String {

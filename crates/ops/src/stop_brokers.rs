@@ -1,5 +1,6 @@
 //! Whether brokers may stop together for a restart, also while partitions are being reassigned.
 
+use crate::ObservedQuorum;
 use crate::last_replicas::recreated_partition;
 use crate::what_if::{TopicPartition, fence};
 use quorate_base::NodeId;
@@ -53,6 +54,38 @@ pub fn may_stop_brokers(
     harmed.first().map_or(Ok(()), |it| {
         Err(format!("partitions such as {it} would have too few replicas in sync"))
     })
+}
+
+/// The unfenced brokers that do not fetch the metadata. They have just died, or hang, or have not found a new leader yet.
+pub fn brokers_without_fetch(image: &Image, quorum: &ObservedQuorum) -> Vec<NodeId> {
+    let all = quorum.voters.values().chain(&quorum.observers);
+    let fetching = Vec::from_iter(
+        all.filter(|it| it.fetched_within(quorum.fetch_timeout())).map(|it| it.key.id),
+    );
+    image
+        .cluster
+        .brokers()
+        .filter(|it| !it.fenced && !fetching.contains(&it.id))
+        .map(|it| it.id)
+        .collect()
+}
+
+/// Fails if one of these nodes is a working broker, and another broker would not notice that it has to lead in its place.
+pub fn check_successors(
+    image: &Image,
+    quorum: &ObservedQuorum,
+    nodes: &[NodeId],
+) -> Result<(), String> {
+    let silent = brokers_without_fetch(image, quorum);
+    let works = |id: &NodeId| {
+        !silent.contains(id) && image.cluster.broker(*id).is_some_and(|it| it.is_active())
+    };
+    match silent.first().filter(|_| nodes.iter().any(works)) {
+        Some(id) => Err(format!(
+            "broker {id} does not fetch the metadata, so it could take over no partition"
+        )),
+        None => Ok(()),
+    }
 }
 
 /// Fails if a broker runs with a new disk, and would win the election that follows the start of any broker.
@@ -140,4 +173,27 @@ mod tests {
         assert!(!may_stop([&[1, 2, 3], &[1, 2, 3], &[], &[3]], &[1]));
         assert!(may_stop([&[1, 3, 4, 2], &[1, 2, 3], &[4], &[2]], &[1]));
     }
+}
+
+#[cfg(test)]
+#[test]
+fn only_the_stuck_broker_and_controllers_may_stop() {
+    use quorate_protocol::messages::describe_quorum_response::{PartitionData, ReplicaState};
+    use quorate_protocol::records::RegisterBrokerRecord;
+
+    let mut image = Image::empty();
+    for broker_id in [1, 2] {
+        image
+            .apply(&RegisterBrokerRecord { broker_id, fenced: false, ..Default::default() }.into())
+            .unwrap();
+    }
+    let [current_voters, observers] = [9, 2].map(|replica_id| {
+        vec![ReplicaState { replica_id, last_fetch_timestamp: 1, ..Default::default() }]
+    });
+    let described = PartitionData { leader_id: 9, current_voters, observers, ..Default::default() };
+    let quorum = ObservedQuorum::new("", Default::default(), &described, 1);
+    assert_eq!(
+        [1, 2, 9].map(|id| check_successors(&image, &quorum, &[NodeId(id)]).is_ok()),
+        [true, false, true]
+    );
 }

@@ -10,6 +10,7 @@ use crate::periodic::{SOON, Task};
 use crate::{Draft, Env, FastFencing, LogLevel, RequestContext};
 use quorate_base::{Incident, NodeId, Time};
 use quorate_protocol::ControllerRequest;
+use quorate_protocol::messages::BrokerHeartbeatRequest;
 
 impl Controller {
     /// The active controller writes its own registration; others send a request.
@@ -99,6 +100,28 @@ impl Controller {
         if let Some(line) = self.duplicates.check(step.now.time, cluster, &self.heartbeats, request)
         {
             step.log(LogLevel::Incident(Incident::DuplicateNode), line);
+        }
+        if let ControllerRequest::BrokerHeartbeat(heartbeat) = request {
+            self.report_stuck_broker(step, heartbeat);
+        }
+    }
+
+    /// As in Kafka, such a broker is not fenced: it still serves its partitions.
+    fn report_stuck_broker(&mut self, step: &mut Step<'_>, heartbeat: &BrokerHeartbeatRequest) {
+        let (id, offset) = (NodeId(heartbeat.broker_id), heartbeat.current_metadata_offset);
+        let end = self.timeline.committed_offset();
+        // Without no-op records, the log may end with records of raft, which a broker need not count.
+        if !self.config.metadata_max_idle_interval.is_zero()
+            && check_broker_epoch(self.timeline.latest().latest(), id, heartbeat.broker_epoch)
+                .is_ok()
+            && self.heartbeats.check_stuck(step.now.time, id, offset, end)
+        {
+            let line = format!(
+                "broker {id} sends heartbeats, but has stayed at metadata offset {offset} while the log has reached {end}. It would not \
+                 notice that it leads a partition, and other brokers cannot finish a controlled shutdown. Look at its log and its disks \
+                 before you stop another broker"
+            );
+            step.log(LogLevel::Incident(Incident::BrokerStuck), line);
         }
     }
 
