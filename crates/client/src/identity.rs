@@ -15,11 +15,9 @@ const ANY_NODE: NodeId = NodeId(-1);
 /// A request that only this node of this cluster accepts (KIP-1242). Kafka before 4.4 accepts it for any node.
 pub fn identity_request(cluster_id: &str, node: NodeId) -> ApiVersionsRequest {
     ApiVersionsRequest {
-        client_software_name: "quorate".into(),
-        client_software_version: env!("CARGO_PKG_VERSION").into(),
         cluster_id: Some(cluster_id.into()),
         node_id: node.0,
-        ..Default::default()
+        ..crate::versions_request()
     }
 }
 

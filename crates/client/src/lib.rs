@@ -21,6 +21,7 @@ mod first_response;
 mod identity;
 mod live_image;
 mod live_log;
+mod newest;
 mod quorum;
 #[cfg(feature = "records")]
 pub mod records;
@@ -42,6 +43,7 @@ pub use first_response::{first_of_name, first_response};
 pub use identity::identity_request;
 pub use live_image::{LiveImage, Progress};
 pub use live_log::{Comparison, LiveError, LiveLog, LiveOptions, Step};
+pub use newest::versions_request;
 pub use quorum::{CONTROLLERS, DescribedQuorum, NoLeader, Quorum, host_port};
 pub use session::{BeginLogin, Session, Traffic};
 pub use stream::{Stream, addresses_of};

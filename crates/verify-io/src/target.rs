@@ -97,7 +97,7 @@ pub fn find(
     });
     let request =
         MetadataRequest { topics: named, allow_auto_topic_creation: false, ..Default::default() };
-    let metadata = brokers.call_any(request)?;
+    let metadata = brokers.newest_metadata(request)?;
     let address = |host: &KStr, port| host_port(host.as_str(), port);
     let addresses = metadata
         .brokers

@@ -111,6 +111,11 @@ impl BrokerLinks {
         self.addresses.extend(brokers);
     }
 
+    /// This broker is the first to get the next request that any broker can handle.
+    pub(super) fn prefer(&mut self, broker: NodeId) {
+        self.preferred = Some(broker);
+    }
+
     /// The ids of the running brokers.
     pub fn brokers(&self) -> Vec<NodeId> {
         self.addresses.range(NodeId(0)..).map(|(id, _)| *id).collect()

@@ -6,6 +6,7 @@ mod live;
 mod load;
 mod min_in_sync;
 mod model;
+mod newest;
 mod observer;
 mod offsets;
 mod requests;

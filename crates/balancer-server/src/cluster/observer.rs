@@ -7,15 +7,15 @@ use super::{
     min_in_sync,
 };
 use quorate_base::{NodeId, Uuid};
-use quorate_client::{ClientError, Options, quorum_request};
+use quorate_client::{ClientError, Options, quorum_request, versions_request};
 use quorate_operations::{
     CORDONED_DIRECTORIES, ConfigKey, KafkaRequest, ObservedBroker, ObservedCluster,
     ObservedPartition, Owner, TopicPartition, own_cordons,
 };
 use quorate_protocol::features::MetadataVersion;
+use quorate_protocol::messages::DescribeConfigsRequest;
 use quorate_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use quorate_protocol::messages::describe_configs_response::DescribeConfigsResult;
-use quorate_protocol::messages::{ApiVersionsRequest, DescribeConfigsRequest};
 use quorate_protocol::{ErrorCode, KStr};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -192,12 +192,7 @@ impl Observer {
 
     /// Whether this broker reports a `metadata.version` that does not support cordons.
     fn is_too_old_for_cordons(&mut self, broker: NodeId) -> bool {
-        let request = ApiVersionsRequest {
-            client_software_name: "quorate".into(),
-            client_software_version: env!("CARGO_PKG_VERSION").into(),
-            ..Default::default()
-        };
-        let Ok(response) = self.links.call(broker, request, 3, OBSERVE_TIMEOUT) else {
+        let Ok(response) = self.links.call(broker, versions_request(), 3, OBSERVE_TIMEOUT) else {
             return false;
         };
         let needed = MetadataVersion::IBP_4_3_IV0.level();

@@ -1,5 +1,6 @@
 //! The current state of brokers, disks and replicas.
 
+use super::newest::newest_broker;
 use super::{BrokerLinks, OBSERVE_TIMEOUT, READ_TIMEOUT};
 use quorate_base::{NodeId, Uuid};
 use quorate_client::{ClientError, host_port};
@@ -145,6 +146,7 @@ impl StateReader {
         // The reassignments are read first, from the controller. If one completes before the metadata is read, it
         // only looks as if it were still in progress.
         let (responder, moving) = reassignments(links)?;
+        let responder = newest_broker(links, responder)?;
         let request = MetadataRequest {
             topics: None,
             allow_auto_topic_creation: false,
