@@ -50,7 +50,9 @@ impl LiveCluster {
         // The first request also returns the brokers' addresses.
         self.state = self.reader.read(&mut self.links)?;
         let brokers = self.links.brokers();
-        self.reader.read_disks(&mut self.links, brokers, super::OBSERVE_TIMEOUT);
+        let is_known = brokers.iter().all(|id| self.reader.disks.contains_key(id));
+        let timeout = if is_known { super::OBSERVE_TIMEOUT } else { super::DISKS_TIMEOUT };
+        self.reader.read_disks(&mut self.links, brokers, timeout);
         self.reader.add_disks(&mut self.state);
         let sample = self.offsets.read(&mut self.links, &self.state, now);
         self.meter.add(sample);

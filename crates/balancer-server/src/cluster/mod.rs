@@ -30,3 +30,5 @@ use std::time::Duration;
 pub const READ_TIMEOUT: Duration = Duration::from_secs(3);
 /// A shorter timeout, for requests to several brokers: one that hangs must not delay the others for long.
 pub const OBSERVE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The timeout for log directories that a plan or an operation depends on. A broker with many partitions needs seconds.
+const DISKS_TIMEOUT: Duration = Duration::from_secs(5);

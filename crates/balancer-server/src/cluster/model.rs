@@ -36,8 +36,9 @@ pub fn to_model(
         }
         builder.add_broker(broker)?;
     }
+    let unknown_mb = smallest_capacity_mb(state).unwrap_or(DISK_MB);
     for (id, info) in &state.brokers {
-        add_disks(&mut builder, *id, info, &capacities.of(*id))?;
+        add_disks(&mut builder, *id, info, &capacities.of(*id), unknown_mb)?;
     }
     let sizes = replica_sizes(state);
     let cpu = CpuScale::new(state, meter, capacities);
@@ -80,15 +81,24 @@ fn broker(id: NodeId, info: &BrokerInfo, capacity: &BrokerCapacity) -> Broker {
     }
 }
 
+/// A broker that has not listed its disks counts as the smallest one. A large guess would attract most replicas.
+fn smallest_capacity_mb(state: &ClusterState) -> Option<f64> {
+    let bytes = |it: &BrokerInfo| {
+        it.disks.as_ref()?.iter().try_fold(0, |sum: u64, it| sum.checked_add(it.capacity?))
+    };
+    state.brokers.values().filter_map(bytes).filter(|it| *it > 0).min().map(|it| it as f64 / MB)
+}
+
 fn add_disks(
     builder: &mut ClusterBuilder,
     id: NodeId,
     info: &BrokerInfo,
     capacity: &BrokerCapacity,
+    unknown_mb: f64,
 ) -> Result<(), ModelError> {
     let disks = info.disks.as_deref().unwrap_or_default();
     if disks.is_empty() {
-        return builder.add_disk(id, "", capacity.disk_mb.unwrap_or(DISK_MB), info.is_alive);
+        return builder.add_disk(id, "", capacity.disk_mb.unwrap_or(unknown_mb), info.is_alive);
     }
     let share = capacity.disk_mb.map(|all| all / disks.len() as f64);
     for disk in disks {
@@ -250,6 +260,7 @@ mod tests {
         assert_eq!(alive, [true, true, true, false]);
         assert_eq!(model.disk_mb(1), 777.0);
         assert_eq!(model.disk_mb(0), 2.0 * 100.0 * 1024.0);
+        assert_eq!(model.disk_mb(2), 100.0 * 1024.0, "it has not listed its disks");
         assert_eq!(model.loads[0].size_mb, 5.0);
         assert_eq!(model.placement.partition(1).replicas, [2, 0], "the move counts as done");
     }

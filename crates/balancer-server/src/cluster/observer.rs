@@ -3,8 +3,8 @@
 use super::offsets::replica_sizes;
 use super::state::reassignments;
 use super::{
-    BrokerInfo, BrokerLinks, ClusterState, DiskInfo, OBSERVE_TIMEOUT, Reachable, StateReader,
-    min_in_sync,
+    BrokerInfo, BrokerLinks, ClusterState, DISKS_TIMEOUT, DiskInfo, OBSERVE_TIMEOUT, Reachable,
+    StateReader, min_in_sync,
 };
 use quorate_base::{NodeId, Uuid};
 use quorate_client::{ClientError, Options, quorum_request, versions_request};
@@ -18,10 +18,7 @@ use quorate_protocol::messages::describe_configs_request::DescribeConfigsResourc
 use quorate_protocol::messages::describe_configs_response::DescribeConfigsResult;
 use quorate_protocol::{ErrorCode, KStr};
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
-/// The timeout for log directories that a plan or an operation depends on. A broker with many partitions needs seconds.
-const DISKS_TIMEOUT: Duration = Duration::from_secs(5);
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 /// The `config_source` of values that are set on the topic or broker itself.

@@ -35,6 +35,13 @@ pub fn read_cluster(
         std::thread::sleep(Duration::from_secs(seconds.into()));
         cluster.measure(now())?;
     }
+    for (id, _) in
+        cluster.state().brokers.iter().filter(|(_, it)| it.is_alive && it.disks.is_none())
+    {
+        eprintln!(
+            "WARNING: broker {id} has not listed its log directories, so its sizes and its capacity are guesses. Run this again when it responds"
+        );
+    }
     let model = match wanted {
         Some(wanted) => cluster.model_for(&wanted.request, &mut wanted.exclusions),
         None => cluster.model(),
