@@ -23,6 +23,9 @@ pub struct Options {
     pub request_timeout: Duration,
     /// Largest response accepted. The default is Kafka's limit for a request.
     pub response_max_bytes: usize,
+    /// Whether to use the result of a recent lookup if DNS is slow. A check must not: `safe-to-stop` would allow a restart after which
+    /// the node finds nobody.
+    pub reuses_lookups: bool,
     /// TLS and login; all connections of a process share it.
     pub security: Arc<ClientSecurity>,
 }
@@ -34,6 +37,7 @@ impl Default for Options {
             connect_timeout: Duration::from_secs(5),
             request_timeout: Duration::from_secs(30),
             response_max_bytes: 100 * 1024 * 1024,
+            reuses_lookups: false,
             security: ClientSecurity::plaintext(),
         }
     }

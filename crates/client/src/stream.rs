@@ -146,8 +146,8 @@ impl Read for Stream {
 /// The current addresses of `host:port`, at least one.
 pub fn addresses_of(address: &str, options: &Options) -> Result<Vec<SocketAddr>, ClientError> {
     let timeout = options.request_timeout.min(GREETING_TIMEOUT);
-    // With remembered addresses, `safe-to-stop` would allow a restart after which the node finds nobody.
-    let found = BlockingResolver::of_process().addresses(address, timeout, Fallback::None);
+    let fallback = if options.reuses_lookups { Fallback::Recent } else { Fallback::None };
+    let found = BlockingResolver::of_process().addresses(address, timeout, fallback);
     found.map_err(|source| ClientError::Connect { address: address.to_owned(), source })
 }
 

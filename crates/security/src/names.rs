@@ -12,6 +12,9 @@ use ureq::unversioned::transport::{DefaultConnector, NextTimeout};
 
 /// After this time without a response, the addresses of the last successful lookup are used.
 pub const PATIENCE: Duration = Duration::from_secs(1);
+/// The same for [`Fallback::Recent`], and the age up to which it uses addresses.
+const RECENT_PATIENCE: Duration = Duration::from_millis(100);
+const RECENT_AGE: Duration = Duration::from_secs(120);
 /// Maximum number of names whose addresses are remembered.
 const KNOWN_MAX: usize = 256;
 /// Maximum number of lookups for all blocking callers of a process.
@@ -45,7 +48,7 @@ struct State<O> {
     /// With those whose lookup was repeated.
     threads: usize,
     last_id: u64,
-    known: HashMap<String, Vec<IpAddr>>,
+    known: HashMap<String, (Vec<IpAddr>, Instant)>,
 }
 
 /// A lookup and its repetitions. The first result counts.
@@ -86,7 +89,12 @@ impl<O: Outcome> LookUps<O> {
 
     /// The addresses of the last successful lookup.
     pub fn known(&self, host: &str) -> Option<Vec<IpAddr>> {
-        self.state().known.get(host).cloned()
+        self.state().known.get(host).map(|(addresses, _)| addresses.clone())
+    }
+
+    fn recent(&self, host: &str, now: Instant) -> Option<Vec<IpAddr>> {
+        let (addresses, found) = self.state().known.get(host).cloned()?;
+        (now < found + RECENT_AGE).then_some(addresses)
     }
 
     fn state(&self) -> MutexGuard<'_, State<O>> {
@@ -136,7 +144,7 @@ impl<O: Outcome> LookUps<O> {
         if let Ok(addresses) = &found
             && (state.known.len() < KNOWN_MAX || state.known.contains_key(&name))
         {
-            state.known.insert(name, addresses.clone());
+            state.known.insert(name, (addresses.clone(), Instant::now()));
         }
         running.outcome.publish(found.map_err(|error| (error.kind(), error.to_string())));
         self.ended.notify_all();
@@ -156,6 +164,8 @@ pub enum Fallback {
     None,
     /// The addresses of the last successful lookup, if there was one.
     LastKnown,
+    /// The same almost at once, but only if that lookup has just ended. For callers whose timeouts are shorter than a slow lookup.
+    Recent,
 }
 
 /// Resolves host names for threads that may wait. Cheap to clone.
@@ -184,8 +194,19 @@ impl BlockingResolver {
         let (host, port) =
             address.rsplit_once(':').ok_or_else(|| invalid("invalid socket address"))?;
         let port = port.parse().map_err(|_| invalid("invalid port value"))?;
-        let found = match self.0.known(host).filter(|_| fallback == Fallback::LastKnown) {
-            Some(known) => self.fresh(host, timeout.min(PATIENCE)).unwrap_or(known),
+        let (known, patience) = match fallback {
+            Fallback::None => (None, timeout),
+            Fallback::LastKnown => (self.0.known(host), PATIENCE),
+            Fallback::Recent => (self.0.recent(host, Instant::now()), RECENT_PATIENCE),
+        };
+        let found = match known {
+            Some(known) => match self.fresh(host, timeout.min(patience)) {
+                // The address of a deleted pod may belong to another one now.
+                Err(error) if fallback == Fallback::Recent && !is_name_server_failure(&error) => {
+                    return Err(error);
+                }
+                fresh => fresh.unwrap_or(known),
+            },
             None => self.fresh(host, timeout)?,
         };
         if found.is_empty() {
@@ -340,6 +361,18 @@ pub(crate) mod tests {
         let _silence = server.silence.write();
         assert_eq!(names.addresses("a:1", SHORT, Fallback::LastKnown).unwrap(), found);
         assert!(names.addresses("a:1", SHORT, Fallback::None).is_err());
+    }
+
+    #[test]
+    fn late_result_serves_the_next_attempt() {
+        let (server, names) = name_server(2);
+        let silence = server.silence.write();
+        assert!(names.addresses("a:1", SHORT, Fallback::Recent).is_err());
+        drop(silence);
+        drop(names.0.ended.wait_timeout_while(names.0.state(), LONG, |it| !it.running.is_empty()));
+        let _silence = server.silence.write();
+        assert_eq!(names.addresses("a:1", SHORT, Fallback::Recent).unwrap(), [(HOME, 1).into()]);
+        assert_eq!(names.0.recent("a", Instant::now() + RECENT_AGE), None);
     }
 
     #[test]

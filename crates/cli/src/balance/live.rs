@@ -63,7 +63,11 @@ pub fn responding_brokers(list: &str, client: &Options) -> Result<Vec<String>, F
 /// How to connect to the brokers in this list.
 pub fn client_for(parsed: &Parsed, list: &str) -> Result<Options, Failure> {
     let client_id = "quorate-balance".to_owned();
-    client_options(parsed, &addresses(list), Options { client_id, ..Default::default() })
+    client_options(
+        parsed,
+        &addresses(list),
+        Options { client_id, reuses_lookups: true, ..Default::default() },
+    )
 }
 
 fn addresses(list: &str) -> Vec<String> {
