@@ -1,27 +1,55 @@
 //! The running brokers, as any thread of this process saw them last. All of `bootstrap.servers` may leave the cluster.
 
 use quorate_base::NodeId;
-use quorate_client::{Brokers, ClientError, Options};
+use quorate_client::{Brokers, ClientError, CurrentBroker, Options};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
 /// `host:port` by id.
 type Addresses = BTreeMap<NodeId, String>;
 
+#[derive(Default)]
+struct Known {
+    running: Addresses,
+    current: CurrentBroker,
+    topic_leader: Option<NodeId>,
+}
+
 /// The brokers of each cluster, by its bootstrap servers.
-static KNOWN: Mutex<BTreeMap<Vec<String>, Addresses>> = Mutex::new(BTreeMap::new());
+static KNOWN: Mutex<BTreeMap<Vec<String>, Known>> = Mutex::new(BTreeMap::new());
+
+fn with<T>(bootstrap: &[String], access: impl FnOnce(&mut Known) -> T) -> T {
+    let mut all = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
+    access(all.entry(bootstrap.to_vec()).or_default())
+}
 
 /// Call this with the running brokers of the cluster that has these bootstrap servers.
 pub(crate) fn remember(bootstrap: &[String], brokers: &Addresses) {
     if !brokers.is_empty() {
-        let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
-        known.insert(bootstrap.to_vec(), brokers.clone());
+        with(bootstrap, |it| it.running = brokers.clone());
     }
+}
+
+/// Call this with a broker that has the newest metadata, and the leader that it names for the balancer's topic.
+pub(crate) fn remember_current(
+    bootstrap: &[String],
+    address: String,
+    topic_leader: Option<NodeId>,
+) {
+    with(bootstrap, |it| {
+        it.current.set(address);
+        it.topic_leader = topic_leader;
+    });
+}
+
+/// The leader of the balancer's topic, in the newest metadata.
+pub(crate) fn topic_leader(bootstrap: &[String]) -> Option<NodeId> {
+    with(bootstrap, |it| it.topic_leader)
 }
 
 /// The brokers that were running last. Empty: no thread has reached the cluster yet.
 pub(crate) fn running(bootstrap: &[String]) -> Addresses {
-    KNOWN.lock().unwrap_or_else(PoisonError::into_inner).get(bootstrap).cloned().unwrap_or_default()
+    with(bootstrap, |it| it.running.clone())
 }
 
 /// The addresses to try for a new connection: the bootstrap servers, then the other brokers.
@@ -32,7 +60,8 @@ pub(crate) fn addresses(bootstrap: &[String]) -> Vec<String> {
 
 /// Connects to the cluster through any of its [`addresses`].
 pub(crate) fn connect(bootstrap: &[String], client: &Options) -> Result<Brokers, ClientError> {
-    Brokers::connect(addresses(bootstrap), client.clone())
+    let current = with(bootstrap, |it| it.current.clone());
+    Brokers::connect_through(current, addresses(bootstrap), client.clone())
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ use quorate_protocol::messages::{
 };
 use quorate_protocol::{KStr, Request};
 use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
 
 /// The last version of OffsetFetch and OffsetCommit with topic names instead of ids.
 const GROUP_VERSION_WITH_NAMES: i16 = 9;
@@ -36,11 +37,27 @@ pub struct Leader {
     pub topic_id: Uuid,
 }
 
+/// `host:port` of a broker with current metadata, which another thread keeps up to date. Clones share it.
+#[derive(Clone, Debug, Default)]
+pub struct CurrentBroker(Arc<Mutex<Option<String>>>);
+
+impl CurrentBroker {
+    /// From now on, this broker is asked first.
+    pub fn set(&self, address: String) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(address);
+    }
+
+    fn get(&self) -> Option<String> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+}
+
 /// The brokers of a cluster. A connection is opened to each broker that is needed. No request is retried. After an
 /// error, the next request looks up leaders and coordinators again.
 #[derive(Debug)]
 pub struct Brokers {
     bootstrap: Vec<String>,
+    current: CurrentBroker,
     options: Options,
     addresses: BTreeMap<NodeId, String>,
     connections: BTreeMap<NodeId, Connection>,
@@ -50,8 +67,17 @@ pub struct Brokers {
 impl Brokers {
     /// Connects to the cluster of these brokers (`host:port`). One that responds is enough.
     pub fn connect(bootstrap: Vec<String>, options: Options) -> Result<Brokers, ClientError> {
+        Brokers::connect_through(CurrentBroker::default(), bootstrap, options)
+    }
+
+    /// The same, but `current` is asked first for leaders and coordinators. A broker that is cut off from the controllers names old ones.
+    pub fn connect_through(
+        current: CurrentBroker,
+        bootstrap: Vec<String>,
+        options: Options,
+    ) -> Result<Brokers, ClientError> {
         let (addresses, connections, leaders) = Default::default();
-        let mut brokers = Brokers { bootstrap, options, addresses, connections, leaders };
+        let mut brokers = Brokers { bootstrap, current, options, addresses, connections, leaders };
         brokers.request_metadata(Vec::new())?;
         Ok(brokers)
     }
@@ -119,8 +145,13 @@ impl Brokers {
         R: Request + Clone + Send + 'static,
         R::Response: Send + 'static,
     {
-        let addresses: Vec<String> =
-            self.addresses.values().chain(&self.bootstrap).cloned().collect();
+        let current = self.current.get();
+        let others = self
+            .addresses
+            .values()
+            .chain(&self.bootstrap)
+            .filter(|it| Some(*it) != current.as_ref());
+        let addresses: Vec<String> = current.iter().chain(others).cloned().collect();
         let options = self.options.clone();
         let response = first_response::first_response(&addresses, move |address| {
             Connection::connect(address, options.clone())?.call(request.clone())

@@ -35,7 +35,7 @@ pub use admin::{Admin, NewTopic, quorum_request};
 #[cfg(feature = "tokio")]
 pub use async_connection::{AsyncConnection, AsyncStream};
 pub use attempts::Attempts;
-pub use brokers::{Brokers, Coordinator, Leader, TopicPartition};
+pub use brokers::{Brokers, Coordinator, CurrentBroker, Leader, TopicPartition};
 pub use connection::{Connection, Options};
 pub use controllers::controller_addresses;
 pub use error::ClientError;

@@ -116,6 +116,13 @@ impl BrokerLinks {
         self.preferred = Some(broker);
     }
 
+    /// Tells the other threads that this broker has the newest metadata, and who leads the balancer's topic there.
+    pub(super) fn share_current(&self, broker: NodeId, topic_leader: Option<NodeId>) {
+        if let Some(address) = self.addresses.get(&broker) {
+            known_brokers::remember_current(&self.bootstrap, address.clone(), topic_leader);
+        }
+    }
+
     /// The ids of the running brokers.
     pub fn brokers(&self) -> Vec<NodeId> {
         self.addresses.range(NodeId(0)..).map(|(id, _)| *id).collect()

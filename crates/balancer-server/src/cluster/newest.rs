@@ -131,6 +131,14 @@ mod tests {
     }
 
     #[test]
+    fn other_threads_ask_the_newest_broker_too() {
+        let bootstrap = start([("a", 5), ("a", 9)]);
+        let brokers = crate::known_brokers::connect(&bootstrap, &Options::default()).unwrap();
+        StateReader::default().read(&mut BrokerLinks::new(&bootstrap, Options::default())).unwrap();
+        assert_eq!(brokers.call_any(MetadataRequest::default()).unwrap().controller_id, 1);
+    }
+
+    #[test]
     fn metadata_comes_from_the_newest_broker() {
         for (second, expected) in [(("a", 9), 1), (("a", 1), 0), (("other", 9), 0)] {
             let bootstrap = start([("a", 5), second]);

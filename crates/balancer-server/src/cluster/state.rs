@@ -172,6 +172,8 @@ impl StateReader {
         let alive = state.brokers.iter().filter(|(_, it)| it.is_alive);
         let addresses = alive.map(|(id, it)| (*id, host_port(&it.host, it.port)));
         links.set_addresses(addresses.collect());
+        let own_topic = state.topics.get(quorate_operations::OPERATIONS_TOPIC);
+        links.share_current(responder, own_topic.and_then(|it| it.partitions.first()?.leader));
         self.add_disks(&mut state);
         Ok(state)
     }

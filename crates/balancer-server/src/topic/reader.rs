@@ -164,6 +164,11 @@ impl TopicReader {
             return Err(replaced());
         }
         let partition = partition();
+        // A former leader that is cut off from the controllers returns its old end, without an error.
+        let leader = brokers.leader(&partition)?.broker;
+        if crate::known_brokers::topic_leader(&self.bootstrap).is_some_and(|it| it != leader) {
+            brokers.forget_leader(&partition);
+        }
         let end = brokers.offset(&partition, OffsetAt::End, Isolation::ReadUncommitted)?;
         if end.is_some_and(|end| Some(end) < self.position) {
             // A leader that was frozen does not know its successor at once.
