@@ -15,6 +15,8 @@ pub const PATIENCE: Duration = Duration::from_secs(1);
 /// The same for [`Fallback::Recent`], and the age up to which it uses addresses.
 const RECENT_PATIENCE: Duration = Duration::from_millis(100);
 const RECENT_AGE: Duration = Duration::from_secs(120);
+/// The result of a lookup that took longer than [`PATIENCE`] counts as fresh for this time, as all results do in Java.
+const SLOW_RESULT_AGE: Duration = Duration::from_secs(30);
 /// Maximum number of names whose addresses are remembered.
 const KNOWN_MAX: usize = 256;
 /// Maximum number of lookups for all blocking callers of a process.
@@ -48,7 +50,15 @@ struct State<O> {
     /// With those whose lookup was repeated.
     threads: usize,
     last_id: u64,
-    known: HashMap<String, (Vec<IpAddr>, Instant)>,
+    known: HashMap<String, Known>,
+}
+
+/// The last successful lookup of a name.
+#[derive(Clone)]
+struct Known {
+    addresses: Vec<IpAddr>,
+    ended: Instant,
+    was_slow: bool,
 }
 
 /// A lookup and its repetitions. The first result counts.
@@ -89,12 +99,18 @@ impl<O: Outcome> LookUps<O> {
 
     /// The addresses of the last successful lookup.
     pub fn known(&self, host: &str) -> Option<Vec<IpAddr>> {
-        self.state().known.get(host).map(|(addresses, _)| addresses.clone())
+        self.state().known.get(host).map(|it| it.addresses.clone())
     }
 
     fn recent(&self, host: &str, now: Instant) -> Option<Vec<IpAddr>> {
-        let (addresses, found) = self.state().known.get(host).cloned()?;
-        (now < found + RECENT_AGE).then_some(addresses)
+        let known = self.state().known.get(host).cloned()?;
+        (now < known.ended + RECENT_AGE).then_some(known.addresses)
+    }
+
+    /// If the first name server is dead, each lookup ends just after its caller has given up.
+    fn slow_result(&self, host: &str, now: Instant) -> Option<Vec<IpAddr>> {
+        let known = self.state().known.get(host).cloned()?;
+        (known.was_slow && now < known.ended + SLOW_RESULT_AGE).then_some(known.addresses)
     }
 
     fn state(&self) -> MutexGuard<'_, State<O>> {
@@ -133,6 +149,7 @@ impl<O: Outcome> LookUps<O> {
     }
 
     fn run(&self, name: String, id: u64) {
+        let began = Instant::now();
         let found = (self.look_up)(&name);
         let mut state = self.state();
         state.threads -= 1;
@@ -144,7 +161,8 @@ impl<O: Outcome> LookUps<O> {
         if let Ok(addresses) = &found
             && (state.known.len() < KNOWN_MAX || state.known.contains_key(&name))
         {
-            state.known.insert(name, (addresses.clone(), Instant::now()));
+            let (ended, was_slow) = (Instant::now(), began.elapsed() > PATIENCE);
+            state.known.insert(name, Known { addresses: addresses.clone(), ended, was_slow });
         }
         running.outcome.publish(found.map_err(|error| (error.kind(), error.to_string())));
         self.ended.notify_all();
@@ -229,6 +247,9 @@ impl BlockingResolver {
 
     fn fresh(&self, host: &str, timeout: Duration) -> io::Result<Vec<IpAddr>> {
         let (shared, began) = (&self.0, Instant::now());
+        if let Some(addresses) = shared.slow_result(host, began) {
+            return Ok(addresses);
+        }
         // A tool may call hundreds of brokers at once, so it waits for a place.
         let is_full = |it: &mut State<_>| {
             it.running.len() >= shared.running_max && !it.running.contains_key(host)
@@ -373,6 +394,18 @@ pub(crate) mod tests {
         let _silence = server.silence.write();
         assert_eq!(names.addresses("a:1", SHORT, Fallback::Recent).unwrap(), [(HOME, 1).into()]);
         assert_eq!(names.0.recent("a", Instant::now() + RECENT_AGE), None);
+    }
+
+    #[test]
+    fn slow_lookup_is_not_repeated_at_once() {
+        let names = BlockingResolver(LookUps::new(1, |_| {
+            std::thread::sleep(PATIENCE + SHORT);
+            Ok(vec![HOME])
+        }));
+        for timeout in [LONG, SHORT] {
+            assert!(names.addresses("a:1", timeout, Fallback::None).is_ok());
+        }
+        assert_eq!(names.0.slow_result("a", Instant::now() + SLOW_RESULT_AGE), None);
     }
 
     #[test]

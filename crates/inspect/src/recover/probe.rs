@@ -87,7 +87,9 @@ fn without_connection(error: &ClientError) -> Answer {
 }
 
 fn ask(address: &str, cluster_id: &str, client: &Options) -> Answer {
-    if let Err(error) = Connection::connect(address, client.clone()) {
+    // A dead first name server costs more than the timeout of a request.
+    let resolved = quorate_client::addresses_of(address, &Options::default());
+    if let Err(error) = resolved.and_then(|_| Connection::connect(address, client.clone())) {
         return without_connection(&error);
     }
     let mut log = LiveLog::new(LiveOptions {
