@@ -124,7 +124,8 @@ impl Kind {
             Kind::DiskFull { free_bytes } => (Warning, "disk-full",
                 format!("only {} MiB of its disk are free", free_bytes >> 20),
                 "a controller stops when it cannot write its log, and does not start again before there is room",
-                "free some space, or move the directory to a larger disk"),
+                "free some space, or move the directory to a larger disk. If the cluster works and lacks no metadata, you can delete \
+                 the files quorate.replaced.*"),
             Kind::InUse { holder } => (Note, "in-use",
                 format!("{holder} is using the directory"),
                 "data that is written during this check may look incomplete",
