@@ -6,6 +6,7 @@ pub mod core;
 pub(crate) mod deletions;
 pub mod disk;
 mod file_check;
+mod free_space;
 pub mod lanes;
 mod marks;
 pub mod meter;

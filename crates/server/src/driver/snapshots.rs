@@ -3,6 +3,7 @@
 
 use super::disk::DiskThread;
 use super::file_check::as_damage;
+use super::free_space::FreeSpace;
 use super::queue::{CoreQueue, FailIfPanicking};
 use crate::telemetry::Telemetry;
 use bytes::Bytes;
@@ -93,6 +94,7 @@ impl SnapshotThread {
             wall_ms,
             telemetry: telemetry.clone(),
             verified: None,
+            space: FreeSpace::default(),
         };
         worker.make_room();
         let thread =
@@ -156,6 +158,7 @@ struct Worker {
     disk: DiskThread,
     core: CoreQueue,
     retention: Retention,
+    space: FreeSpace,
     wall_ms: fn() -> i64,
     telemetry: Arc<Telemetry>,
     /// The snapshot that was checked last, and when.
@@ -250,10 +253,12 @@ impl Worker {
         }
     }
 
-    fn free_bytes(&self) -> Option<u64> {
-        let space = DiskSpace::of(self.desk.snapshots().dir()).ok()?;
+    fn free_bytes(&mut self) -> Option<u64> {
+        let dir = self.desk.snapshots().dir().to_owned();
         // Some file systems report no size at all.
-        (space.size_bytes > 0).then_some(space.free_bytes)
+        self.space.bytes(move || {
+            DiskSpace::of(&dir).ok().filter(|it| it.size_bytes > 0).map(|it| it.free_bytes)
+        })
     }
 
     /// On a full disk, the first vote or record would end the process long before the first cleanup.
