@@ -80,9 +80,8 @@ pub fn check(
             }
             Answer::NoAnswer(_) | Answer::NotThisQuorum(_) => continue,
             // A proxy accepts connections also while its voter is down.
-            Answer::Silent(_) | Answer::KnowsNoLeader(_)
-                if args.has("only-join")
-                    && Connection::connect(&probed.address, client.clone()).is_err() =>
+            _ if args.has("only-join")
+                && Connection::connect(&probed.address, client.clone()).is_err() =>
             {
                 continue;
             }
