@@ -192,6 +192,7 @@ fn only_the_stuck_broker_and_controllers_may_stop() {
     });
     let described = PartitionData { leader_id: 9, current_voters, observers, ..Default::default() };
     let quorum = ObservedQuorum::new("", Default::default(), &described, 1);
+    assert_eq!(crate::stop_node::doubtful_brokers(&quorum, &image), [NodeId(1)]);
     assert_eq!(
         [1, 2, 9].map(|id| check_successors(&image, &quorum, &[NodeId(id)]).is_ok()),
         [true, false, true]

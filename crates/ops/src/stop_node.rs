@@ -158,12 +158,9 @@ pub fn doubtful_brokers(observed: &ObservedQuorum, image: &Image) -> Vec<NodeId>
     let reports = || observed.reports.values().flatten().map(|it| &it.report);
     let is_unsettled =
         |id| reports().any(|it| it.own_broker == Some(id) && it.is_own_broker_unsettled);
-    let has_stopped_fetching = |id| {
-        let mut replicas = observed.observers.iter().filter(|it| it.key.id == id).peekable();
-        replicas.peek().is_some() && !replicas.any(|it| it.fetched_within(observed.fetch_timeout()))
-    };
+    let silent = crate::stop_brokers::brokers_without_fetch(image, observed);
     let working = image.cluster.brokers().filter(|it| it.is_active()).map(|it| it.id);
-    working.filter(|id| is_unsettled(*id) || has_stopped_fetching(*id)).collect()
+    working.filter(|id| is_unsettled(*id) || silent.contains(id)).collect()
 }
 
 /// Whether the broker of the combined node with controller `id` may stop, with the reason. A controller is back after a second,
@@ -188,7 +185,7 @@ pub fn may_stop_broker(
     }
     if let Some(other) = doubtful_brokers(observed, image).into_iter().find(|it| *it != broker) {
         return Err(format!(
-            "{with}, and broker {other} has just ended, started, or stopped fetching. Wait until it works again, or is fenced"
+            "{with}, and broker {other} has just ended, started, or stopped fetching. Wait until it works again, or is fenced. If it hangs, stop it"
         ));
     }
     let effect = fence(image, config, &[broker]).map_err(|why| why.to_string())?;
