@@ -26,7 +26,9 @@ fn with<T>(bootstrap: &[String], access: impl FnOnce(&mut Known) -> T) -> T {
 /// Call this with the running brokers of the cluster that has these bootstrap servers.
 pub(crate) fn remember(bootstrap: &[String], brokers: &Addresses) {
     if !brokers.is_empty() {
-        with(bootstrap, |it| it.running = brokers.clone());
+        let before = with(bootstrap, |it| std::mem::replace(&mut it.running, brokers.clone()));
+        let stopped = before.iter().filter(|(id, address)| brokers.get(id) != Some(address));
+        stopped.for_each(|(_, address)| quorate_client::listings::forget(address));
     }
 }
 

@@ -117,6 +117,11 @@ impl Connection {
         Ok(connection)
     }
 
+    /// Changes how long the next requests wait for their responses.
+    pub(crate) fn set_request_timeout(&mut self, timeout: Duration) {
+        self.session.set_request_timeout(timeout);
+    }
+
     pub(crate) fn open(
         address: &str,
         at: SocketAddr,

@@ -19,6 +19,7 @@ mod diagnosis;
 mod error;
 mod first_response;
 mod identity;
+pub mod listings;
 mod live_image;
 mod live_log;
 mod newest;

@@ -3,7 +3,7 @@
 use crate::kafka_reader::RunningKafka;
 use crate::kafka_requests::CORDONED_DIRECTORIES;
 use quorate_base::NodeId;
-use quorate_client::{ClientError, Connection, Options};
+use quorate_client::{ClientError, Connection, Options, listings};
 use quorate_metadata::{ConfigResource, ConfigResourceKind};
 use quorate_protocol::messages::DescribeLogDirsRequest;
 use quorate_reconciler::{Disk, Observed, Volume, disk_questions};
@@ -33,7 +33,15 @@ fn describe(
     options: &Options,
 ) -> Result<BTreeMap<u32, Disk>, ClientError> {
     let request = DescribeLogDirsRequest { topics: None, ..Default::default() };
-    let response = Connection::connect(address, options.clone())?.call(request)?;
+    let mut connection = Connection::connect(address, options.clone())?;
+    let (sender, result) = std::sync::mpsc::channel();
+    std::thread::spawn(move || {
+        drop(sender.send(listings::in_turn(&mut connection, |it| it.call(request))))
+    });
+    let late = |_| {
+        ClientError::Unexpected(format!("{address} has not listed its log directories in time"))
+    };
+    let response = result.recv_timeout(options.request_timeout).map_err(late)??;
     // A failed directory lists no replicas, although it may have some.
     let working = response.results.iter().filter(|it| it.error_code == 0);
     let disks = working.filter_map(|it| {
@@ -72,6 +80,8 @@ impl RunningKafka {
                     .inspect_err(|why| debug!("no disks of broker {id}: {why}"));
                 broker.disks = disks.unwrap_or_default();
                 slowest = slowest.max(Some((asked.elapsed(), id)));
+            } else if let Some(address) = addresses.get(&id) {
+                listings::forget(address);
             }
         }
         let late = slowest.filter(|_| began.elapsed() > patience);

@@ -3,8 +3,10 @@
 use super::Reachable;
 use crate::known_brokers;
 use quorate_base::NodeId;
-use quorate_client::{ClientError, Connection, Options};
+use quorate_client::{ClientError, Connection, Options, listings};
 use quorate_protocol::Request;
+use quorate_protocol::messages::DescribeLogDirsRequest;
+use std::any::TypeId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -290,7 +292,13 @@ impl BrokerLinks {
                 Ok(connection) => connection,
                 Err(error) => return (None, Err(error)),
             };
-            let response = connection.call_up_to(request, version_max);
+            let call = |it: &mut Connection| it.call_up_to(request, version_max);
+            let is_listing = TypeId::of::<R>() == TypeId::of::<DescribeLogDirsRequest>();
+            let response = if is_listing {
+                listings::in_turn(&mut connection, call)
+            } else {
+                call(&mut connection)
+            };
             (response.is_ok().then_some(connection), response)
         })
     }
