@@ -3,7 +3,7 @@
 
 use std::process::Command;
 
-/// Writes some history, fills the rest of the disk, and starts again. `$0` is the program.
+/// Writes some history, crashes, fills the rest of the disk, and starts again. `$0` is the program.
 const SCRIPT: &str = r#"
 set -e
 mount -t tmpfs -o size=16m small /mnt
@@ -22,7 +22,7 @@ ip link set lo up
 snapshots() { ls /mnt/log/__cluster_metadata-0/*.checkpoint; }
 "$0" server /mnt/config &
 until [ "$(snapshots | wc -l)" -gt 100 ]; do kill -0 $!; sleep 0.1; done
-kill $!; wait $!
+kill -9 $!; wait $! || true
 newest=$(snapshots | tail -n 1)
 cat /dev/zero > /mnt/rest || true
 "$0" server /mnt/config &

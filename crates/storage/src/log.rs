@@ -127,7 +127,11 @@ impl LogWriter {
             segment_bytes_for_disk: u64::MAX,
             poisoned: false,
         };
-        writer.write_epoch_checkpoint()?;
+        match writer.write_epoch_checkpoint() {
+            // The retention can make room only in an open log. Until then, the file is as old as after a crash.
+            Err(StorageError::Io { source, .. }) if crate::error::is_disk_full(&source) => {}
+            written => written?,
+        }
         Ok(writer)
     }
 
