@@ -361,4 +361,5 @@ fn proxy_is_no_voter_to_join() {
     std::thread::spawn(move || proxy.incoming().for_each(drop));
     let node = Node::new(1, &format!("controller.quorum.voters=1@127.0.0.1:9093,2@{address}"));
     format(&node, &["-g", "--only-join"]).assert_err(3, "no other voter responds");
+    format(&node, &["-g", "--only-join"]).assert_err(3, &format!("a voter may run at {address}"));
 }

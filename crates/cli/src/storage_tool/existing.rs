@@ -80,11 +80,7 @@ pub fn check(
             }
             Answer::NoAnswer(_) | Answer::NotThisQuorum(_) => continue,
             // A proxy accepts connections also while its voter is down.
-            _ if args.has("only-join")
-                && Connection::connect(&probed.address, client.clone()).is_err() =>
-            {
-                continue;
-            }
+            _ if args.has("only-join") && !accepts_this_node(&probed.address, &client) => continue,
             _ if is_static => return Ok(true),
             Answer::Leader { address, epoch } => (address, epoch),
             Answer::AccessDenied(why) if begins_alone => {
@@ -144,6 +140,16 @@ pub fn nothing_to_join(config: &StorageConfig) -> Failure {
         config.node_id
     );
     Failure { message, exit_code: 3 }
+}
+
+/// Whether a connection works, with its login. Prints why not.
+fn accepts_this_node(address: &str, client: &Options) -> bool {
+    let warn = |why: &_| {
+        eprintln!(
+            "WARNING: a voter may run at {address}, but this node cannot connect. Repair that first: {why}"
+        )
+    };
+    Connection::connect(address, client.clone()).inspect_err(warn).is_ok()
 }
 
 fn is_voter(address: &str, client: &Options, key: ReplicaKey) -> bool {
