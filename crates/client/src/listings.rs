@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 
 /// The next request waits for its turn until the previous one is this old.
 const OVERDUE_AFTER: Duration = Duration::from_secs(5);
-/// How long a request waits. Kafka closes an idle connection after ten minutes, which would look like a restart.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(9 * 60);
+/// If a connection ends after this time, a proxy or the broker may have closed it as idle. The request then still holds its thread.
+const IDLE_TIMEOUT_MIN: Duration = Duration::from_secs(25);
 /// After this time, an unanswered request no longer holds up the next one: the disk may work again.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(3600);
 
@@ -29,17 +29,17 @@ fn lock() -> MutexGuard<'static, BTreeMap<String, Unanswered>> {
 }
 
 /// Makes the call after the broker has responded to the previous one. Fails if that one is overdue.
-/// This can block for minutes, so it needs a thread of its own.
+/// This can block for an hour, so it needs a thread of its own.
 pub fn in_turn<T>(
     connection: &mut Connection,
     call: impl FnOnce(&mut Connection) -> Result<T, ClientError>,
 ) -> Result<T, ClientError> {
     let (address, usual) = (connection.address().to_owned(), connection.options().request_timeout);
     let since = await_turn(&address)?;
-    connection.set_request_timeout(RESPONSE_TIMEOUT);
+    connection.set_request_timeout(FORGOTTEN_AFTER);
     let response = call(connection);
     connection.set_request_timeout(usual);
-    if !matches!(response, Err(ClientError::Timeout { .. })) {
+    if response.is_ok() || since.elapsed() < IDLE_TIMEOUT_MIN {
         lock().retain(|at, it| (at, it.since) != (&address, since));
         ANSWERED.notify_all();
     }
