@@ -94,6 +94,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} reports a broker that cannot register."
           runbook: docs/guide/monitor.md#quoratebrokerrejected
+      - alert: QuorateBrokerStuck
+        expr: 'quorate_incident_active{job="quorate",kind="broker_stuck"} == 1'
+        for: 1m
+        labels: { severity: warn }
+        annotations:
+          summary: "{{ $labels.instance }} reports a broker that does not follow the metadata."
+          runbook: docs/guide/monitor.md#quoratebrokerstuck
       - alert: QuorateClocksDiffer
         expr: 'abs(quorate_clock_ahead_of_leader_seconds{job="quorate"}) > 1'
         for: 5m

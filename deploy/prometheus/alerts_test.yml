@@ -553,6 +553,7 @@ tests:
       - { series: 'quorate_incident_active{cluster="main",instance="c2",job="quorate",kind="certificate_expires"}', values: '0+0x10 1+0x10' }
       - { series: 'quorate_certificate_expiry_timestamp_seconds{cluster="main",instance="c2",job="quorate"}', values: '86400+0x21' }
       - { series: 'quorate_incident_active{cluster="main",instance="c1",job="quorate",kind="broker_rejected"}', values: '0+0x10 1+0x10' }
+      - { series: 'quorate_incident_active{cluster="main",instance="c1",job="quorate",kind="broker_stuck"}', values: '0+0x10 1+0x10' }
     alert_rule_test:
       - alertname: QuorateSecondQuorum
         eval_time: 8m
@@ -624,6 +625,16 @@ tests:
             exp_annotations:
               summary: 'c1 reports a broker that cannot register.'
               runbook: docs/guide/monitor.md#quoratebrokerrejected
+      - alertname: QuorateBrokerStuck
+        eval_time: 8m
+        exp_alerts: []
+      - alertname: QuorateBrokerStuck
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: { cluster: 'main', instance: 'c1', job: 'quorate', kind: 'broker_stuck', severity: 'warn' }
+            exp_annotations:
+              summary: 'c1 reports a broker that does not follow the metadata.'
+              runbook: docs/guide/monitor.md#quoratebrokerstuck
   - name: replicas are missing
     interval: 1m
     input_series:

@@ -82,7 +82,7 @@ pub fn check_successors(
     };
     match silent.first().filter(|_| nodes.iter().any(works)) {
         Some(id) => Err(format!(
-            "broker {id} does not fetch the metadata, so it could take over no partition"
+            "broker {id} does not fetch the metadata, so it could take over no partition. If that lasts, repair it or delete its pod"
         )),
         None => Ok(()),
     }
