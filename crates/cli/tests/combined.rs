@@ -366,6 +366,8 @@ fn safe_to_stop_considers_the_broker() {
     let ask = |id| quorate(&["quorum", "safe-to-stop", id, "--accept-outage", "-b", &node.address]);
     says(ask("1"), 3, "controller 10001 are a combined node");
     let mut brokers = [1, 2].map(|id| node.register_broker(id));
+    says(ask("10001"), 3, "broker 2 has just ended, started, or stopped fetching");
+    brokers[1].keep_fetching(1).unwrap();
     says(ask("10001"), 0, "all partitions keep working");
     let decommission = |id| quorate(&["what-if", "--decommission", id, "-b", &node.address]);
     says(decommission("1"), 1, "the voters [10001] leave with them");

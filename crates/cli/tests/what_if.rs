@@ -70,7 +70,8 @@ fn controller_that_observes_is_no_reason_to_raise_the_level() {
 #[test]
 fn min_insync_replicas_may_be_in_a_brokers_file() {
     let leader = alone(&["broker.session.timeout.ms=600000"]);
-    let _brokers = [11, 12].map(|id| leader.broker(id, 1));
+    let brokers = [11, 12].map(|id| leader.broker(id, 1));
+    brokers.iter().for_each(|it| it.keep_fetching(1).unwrap());
     leader.create("orders", &[11, 12]);
     let ask = ["what-if", "-b", &leader.address, "--stop", "11"];
     quorate(&ask).assert_out(0, "note: this assumes min.insync.replicas=1");

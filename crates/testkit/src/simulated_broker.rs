@@ -5,6 +5,9 @@ use quorate_protocol::features::Feature as KnownFeature;
 use quorate_protocol::messages::broker_registration_request::{
     BrokerRegistrationRequest, Feature, Listener,
 };
+use quorate_protocol::messages::fetch_request::{
+    FetchPartition, FetchRequest, FetchTopic, ReplicaState,
+};
 use quorate_protocol::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 
 /// A broker that registers with a controller, sends heartbeats and asks to be unfenced. It holds no data.
@@ -124,6 +127,33 @@ impl SimulatedBroker {
     /// changes.
     pub fn reconnect(&mut self, controller: &str, options: Options) -> Result<(), ClientError> {
         self.connection = Connection::connect(controller, options)?;
+        Ok(())
+    }
+
+    /// Fetches the start of the log in this epoch, now and then on a thread, until the controller ends. Tools doubt a broker
+    /// that does not fetch.
+    pub fn keep_fetching(&self, current_leader_epoch: i32) -> Result<(), ClientError> {
+        let partitions = vec![FetchPartition {
+            current_leader_epoch,
+            last_fetched_epoch: 0,
+            ..Default::default()
+        }];
+        let request = FetchRequest {
+            replica_state: ReplicaState { replica_id: self.id, ..Default::default() },
+            topics: vec![FetchTopic {
+                topic_id: Uuid::METADATA_TOPIC,
+                partitions,
+                ..Default::default()
+            }],
+            ..Default::default()
+        };
+        let mut connection = Connection::connect(self.connection.address(), Options::default())?;
+        connection.call(request.clone())?;
+        std::thread::spawn(move || {
+            while connection.call(request.clone()).is_ok() {
+                std::thread::sleep(std::time::Duration::from_millis(100));
+            }
+        });
         Ok(())
     }
 
