@@ -248,7 +248,12 @@ fn log_that_lacks_later_voters_needs_their_addresses() {
     fs::write(path, early).unwrap();
     let line = ["recover", &node.dir().display().to_string(), "-c", &node.file()];
     quorate(&line).assert_err(3, "may lack later voters");
-    quorate(&[&line[..], &["--probe", &second.address]].concat()).assert_out(3, "RUNNING");
+    // The first one may have elected it during its stop.
+    let probe = || quorate(&[&line[..], &["--probe", &second.address]].concat());
+    let answer = wait_for("it does not lead", || {
+        Some(probe()).filter(|it| !it.out.contains("A LEADER EXISTS"))
+    });
+    answer.assert_out(3, "RUNNING");
 }
 
 #[test]
