@@ -33,8 +33,9 @@ impl Brokers {
 
     fn newest_broker(&self) -> Option<Connection> {
         let ((sender, connected), start) = (channel(), Instant::now());
-        for address in self.addresses().values().cloned() {
-            let (sender, options) = (sender.clone(), self.options().clone());
+        for address in self.addresses().values() {
+            let (address, sender, options) =
+                (address.clone(), sender.clone(), self.options().clone());
             std::thread::spawn(move || drop(sender.send(Connection::connect(&address, options))));
         }
         drop(sender);
