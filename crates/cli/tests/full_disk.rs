@@ -3,29 +3,30 @@
 
 use std::process::Command;
 
-/// Writes some history, crashes, fills the rest of the disk, and starts again. `$0` is the program.
+/// Writes some history, crashes, fills the rest of the disk, and starts again. `$0` is the program, and `$1` the mount point.
 const SCRIPT: &str = r#"
 set -e
-mount -t tmpfs -o size=16m small /mnt
-cat > /mnt/config <<END
+mount -t tmpfs -o size=16m small "$1"
+cat > "$1"/config <<END
 process.roles=controller
 node.id=1
 listeners=CONTROLLER://127.0.0.1:9093
 controller.listener.names=CONTROLLER
 controller.quorum.bootstrap.servers=127.0.0.1:9093
-log.dirs=/mnt/log
+log.dirs=$1/log
 metadata.max.idle.interval.ms=1
 metadata.log.max.record.bytes.between.snapshots=500
 END
 ip link set lo up
-"$0" storage format -t MkU3OEVBNTcwNTJENDM2Qg -c /mnt/config --standalone
-snapshots() { ls /mnt/log/__cluster_metadata-0/*.checkpoint; }
-"$0" server /mnt/config &
+"$0" storage format -t MkU3OEVBNTcwNTJENDM2Qg -c "$1"/config --standalone
+log=$1/log/__cluster_metadata-0
+snapshots() { ls "$log"/*.checkpoint; }
+"$0" server "$1"/config &
 until [ "$(snapshots | wc -l)" -gt 100 ]; do kill -0 $!; sleep 0.1; done
 kill -9 $!; wait $! || true
 newest=$(snapshots | tail -n 1)
-cat /dev/zero > /mnt/rest || true
-"$0" server /mnt/config &
+cat /dev/zero > "$1"/rest || true
+"$0" server "$1"/config &
 while [ "$(snapshots | tail -n 1)" = "$newest" ]; do kill -0 $!; sleep 0.1; done
 "#;
 
@@ -43,7 +44,8 @@ fn start_on_a_full_disk_deletes_history() {
         "--pid",
         "--kill-child",
     ]);
-    let ended =
-        command.args(["bash", "-c", SCRIPT, env!("CARGO_BIN_EXE_quorate")]).output().unwrap();
+    let home = tempfile::tempdir().unwrap();
+    command.args(["bash", "-c", SCRIPT, env!("CARGO_BIN_EXE_quorate")]).arg(home.path());
+    let ended = command.output().unwrap();
     assert!(ended.status.success(), "{}", String::from_utf8_lossy(&ended.stderr));
 }

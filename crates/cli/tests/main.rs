@@ -1,7 +1,6 @@
 //! The tests of this crate. They are one program, because each program takes seconds to compile and link.
 
 // Shared code.
-mod full_disk;
 mod scripted_brokers;
 mod support;
 
@@ -17,6 +16,7 @@ mod explain;
 mod first_day;
 mod first_start;
 mod fsck;
+mod full_disk;
 mod going_back;
 mod history;
 mod hostile_requests;

@@ -29,6 +29,8 @@ pub trait Disk: Send + Sync + fmt::Debug {
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     /// Removes a file.
     fn remove(&self, path: &Path) -> io::Result<()>;
+    /// If this disk frees removed files in the background, waits for that for some seconds.
+    fn wait_for_removals(&self) {}
     /// Makes the names in a directory durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
     /// Makes a file read-only for its owner, and inaccessible for others (mode 0400).

@@ -127,11 +127,7 @@ impl LogWriter {
             segment_bytes_for_disk: u64::MAX,
             poisoned: false,
         };
-        match writer.write_epoch_checkpoint() {
-            // The retention can make room only in an open log. Until then, the file is as old as after a crash.
-            Err(StorageError::Io { source, .. }) if crate::error::is_disk_full(&source) => {}
-            written => written?,
-        }
+        writer.write_epoch_checkpoint_if_room()?;
         Ok(writer)
     }
 
@@ -287,8 +283,16 @@ impl LogWriter {
             removed += 1;
         }
         drop(shared);
-        self.write_epoch_checkpoint()?;
+        self.write_epoch_checkpoint_if_room()?;
         Ok(removed)
+    }
+
+    /// A full disk must not stop the steps that make room on it. Until then, the file is as old as after a crash.
+    fn write_epoch_checkpoint_if_room(&mut self) -> Result<(), StorageError> {
+        match self.write_epoch_checkpoint() {
+            Err(error) if error.is_disk_full() => Ok(()),
+            written => written,
+        }
     }
 
     /// Writes `leader-epoch-checkpoint` if epochs changed. Kafka can rebuild the file from the log, so this can wait

@@ -110,7 +110,9 @@ pub fn clean_unless_read(
     }
     let used = bytes + log.reader().size_bytes_from(0);
     let space = retention.free_bytes.unwrap_or(u64::MAX).saturating_add(used);
-    log.segment_bytes_for_disk = (space / SEGMENTS_PER_DISK_MIN).max(SMALL_SEGMENT_BYTES);
+    if retention.free_bytes.is_some() {
+        log.segment_bytes_for_disk = (space / SEGMENTS_PER_DISK_MIN).max(SMALL_SEGMENT_BYTES);
+    }
     let reserve = 2 * newest_bytes + (space / 4).min(RESERVE_BYTES_MAX);
     let (mut keep_from, mut was_disk_short) = (None::<OffsetAndEpoch>, false);
     // This opens each snapshot that it reaches, while appends wait.

@@ -132,6 +132,11 @@ impl Snapshots {
         self.dir.join(snapshot_file_name(id))
     }
 
+    /// See [`Disk::wait_for_removals`].
+    pub fn wait_for_removals(&self) {
+        self.disk.wait_for_removals();
+    }
+
     /// The folder of the snapshots and the log.
     pub fn dir(&self) -> &Path {
         &self.dir

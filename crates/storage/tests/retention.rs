@@ -140,8 +140,11 @@ fn fast_writer_does_not_fill_the_disk() {
             let free_bytes = Some(DISK_BYTES - used);
             let retention = Retention { max_bytes, max_ms: None, min_ms, free_bytes };
             let in_use = if is_read { dir.snapshots.list().unwrap() } else { Vec::new() };
-            clean_unless_read(&mut dir.log, &dir.snapshots, retention, id.offset, 0, &in_use)
-                .unwrap();
+            // The file system does not always report its space in time.
+            for retention in [retention, Retention { free_bytes: None, ..retention }] {
+                clean_unless_read(&mut dir.log, &dir.snapshots, retention, id.offset, 0, &in_use)
+                    .unwrap();
+            }
         }
         assert_eq!(
             used > DISK_BYTES * 6 / 10,
@@ -149,4 +152,14 @@ fn fast_writer_does_not_fill_the_disk() {
             "what fits is kept"
         );
     }
+}
+
+#[test]
+fn one_cleanup_makes_room_on_a_full_disk() {
+    let disk = load_fixture("4.3.0/controller-1");
+    let mut dir = open(&disk, 1).unwrap();
+    disk.set_full(true);
+    let retention = Retention { free_bytes: Some(0), max_bytes: Some(1), ..Retention::default() };
+    clean(&mut dir.log, &dir.snapshots, retention, dir.log_end.offset, 0).unwrap();
+    assert_eq!(dir.snapshots.list().unwrap().len(), 1);
 }

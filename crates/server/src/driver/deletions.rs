@@ -17,11 +17,20 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// Each deletion that hangs keeps a thread.
 const HANGING_MAX: usize = 16;
 
+enum Job {
+    Delete {
+        path: PathBuf,
+        since: Instant,
+    },
+    /// The channel closes after all earlier jobs.
+    Notify(Sender<()>),
+}
+
 /// A disk whose large files are deleted in the background.
 #[derive(Debug)]
 pub(crate) struct DeletesLater {
     disk: Arc<dyn Disk>,
-    files: Sender<(PathBuf, Instant)>,
+    jobs: Sender<Job>,
     /// The deletion of a leftover has taken too long, so nobody waits for the others.
     leftovers_hang: AtomicBool,
 }
@@ -29,12 +38,16 @@ pub(crate) struct DeletesLater {
 impl DeletesLater {
     /// Starts the thread, which ends when the result is dropped.
     pub(crate) fn start(disk: Arc<dyn Disk>) -> io::Result<Arc<dyn Disk>> {
-        let (files, queue) = channel();
+        let (jobs, queue) = channel();
         let outer =
-            Arc::new(DeletesLater { disk: disk.clone(), files, leftovers_hang: false.into() });
+            Arc::new(DeletesLater { disk: disk.clone(), jobs, leftovers_hang: false.into() });
         std::thread::Builder::new().name("quorate-delete".to_owned()).spawn(move || {
             let mut hanging = Vec::new();
-            for (path, since) in queue {
+            for job in queue {
+                let (path, since) = match job {
+                    Job::Delete { path, since } => (path, since),
+                    Job::Notify(_closes) => continue,
+                };
                 std::thread::sleep(DELAY.saturating_sub(since.elapsed()));
                 hanging.retain(|it: &Receiver<()>| it.try_recv() == Err(TryRecvError::Empty));
                 if hanging.len() >= HANGING_MAX {
@@ -58,7 +71,7 @@ impl DeletesLater {
 
     fn remove_later(&self, path: PathBuf) {
         // The thread outlives this sender.
-        let _ = self.files.send((path, Instant::now()));
+        let _ = self.jobs.send(Job::Delete { path, since: Instant::now() });
     }
 }
 
@@ -102,6 +115,12 @@ impl Disk for DeletesLater {
         }
         self.remove_later(renamed);
         Ok(())
+    }
+
+    fn wait_for_removals(&self) {
+        let (sender, done) = channel();
+        let _ = self.jobs.send(Job::Notify(sender));
+        let _ = done.recv_timeout(PATIENCE);
     }
 
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {

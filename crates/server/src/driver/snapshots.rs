@@ -19,8 +19,6 @@ use std::time::{Duration, Instant};
 
 /// With less free space, a start applies the retention first.
 const START_BYTES_MIN: u64 = 8 << 20;
-/// How long that start waits for the deletions, which run in the background.
-const DELETIONS_TIME: Duration = Duration::from_secs(3);
 /// How often retention is applied, in addition to after each snapshot.
 const RETENTION_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -263,12 +261,9 @@ impl Worker {
 
     /// On a full disk, the first vote or record would end the process long before the first cleanup.
     fn make_room(&mut self) {
-        let deadline = Instant::now() + DELETIONS_TIME;
-        // A cleanup that cannot write `leader-epoch-checkpoint` leaves the snapshots to the next one.
-        while self.free_bytes().is_some_and(|it| it < START_BYTES_MIN) && Instant::now() < deadline
-        {
+        if self.free_bytes().is_some_and(|it| it < START_BYTES_MIN) {
             self.retain();
-            std::thread::sleep(DELETIONS_TIME / 10);
+            self.desk.snapshots().wait_for_removals();
         }
     }
 
