@@ -23,8 +23,8 @@ pub struct Options {
     pub request_timeout: Duration,
     /// Largest response accepted. The default is Kafka's limit for a request.
     pub response_max_bytes: usize,
-    /// Whether to use the result of a recent lookup if DNS is slow. A check must not: `safe-to-stop` would allow a restart after which
-    /// the node finds nobody.
+    /// Whether to use the result of a recent lookup if DNS does not respond. A check must not: `safe-to-stop` would allow a restart
+    /// after which the node finds nobody. In any case, a slow lookup is not repeated for half a minute.
     pub reuses_lookups: bool,
     /// TLS and login; all connections of a process share it.
     pub security: Arc<ClientSecurity>,

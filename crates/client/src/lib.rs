@@ -44,7 +44,7 @@ pub use first_response::{first_of_name, first_response};
 pub use identity::identity_request;
 pub use live_image::{LiveImage, Progress};
 pub use live_log::{Comparison, LiveError, LiveLog, LiveOptions, Step};
-pub use newest::versions_request;
+pub use newest::{NEWEST_TRIED_MAX, versions_request};
 pub use quorum::{CONTROLLERS, DescribedQuorum, NoLeader, Quorum, host_port};
 pub use session::{BeginLogin, Session, Traffic};
 pub use stream::{Stream, addresses_of};

@@ -4,11 +4,14 @@
 
 use crate::{Brokers, ClientError, Connection};
 use quorate_protocol::messages::{ApiVersionsRequest, MetadataRequest, MetadataResponse};
+use std::cmp::Reverse;
 use std::sync::mpsc::channel;
 use std::time::{Duration, Instant};
 
 /// Brokers that need longer for a connection are not compared.
 const PATIENCE: Duration = Duration::from_secs(2);
+/// How many of the newest brokers are asked for metadata. Each may take a whole timeout.
+pub const NEWEST_TRIED_MAX: usize = 3;
 
 /// An ApiVersions request that names this program.
 pub fn versions_request() -> ApiVersionsRequest {
@@ -25,13 +28,18 @@ impl Brokers {
         &self,
         request: MetadataRequest,
     ) -> Result<MetadataResponse, ClientError> {
-        let any = self.call_any(request.clone())?;
-        let newest = self.newest_broker().and_then(|mut it| it.call(request).ok());
+        let no_topics = MetadataRequest { topics: Some(Vec::new()), ..Default::default() };
+        let cluster_id = self.call_any(no_topics)?.cluster_id;
+        let newest = self.newest_first().into_iter().take(NEWEST_TRIED_MAX);
+        let mut responses = newest.filter_map(|mut it| it.call(request.clone()).ok());
         // A broker may advertise an address in another cluster.
-        Ok(newest.filter(|it| it.cluster_id == any.cluster_id).unwrap_or(any))
+        match responses.find(|it| it.cluster_id == cluster_id) {
+            Some(response) => Ok(response),
+            None => self.call_any(request),
+        }
     }
 
-    fn newest_broker(&self) -> Option<Connection> {
+    fn newest_first(&self) -> Vec<Connection> {
         let ((sender, connected), start) = (channel(), Instant::now());
         for address in self.addresses().values() {
             let (address, sender, options) =
@@ -40,8 +48,8 @@ impl Brokers {
         }
         drop(sender);
         let next = || connected.recv_timeout(PATIENCE.saturating_sub(start.elapsed())).ok();
-        std::iter::from_fn(next)
-            .flatten()
-            .max_by_key(|it| it.api_versions().finalized_features_epoch)
+        let mut all = Vec::from_iter(std::iter::from_fn(next).flatten());
+        all.sort_by_key(|it| Reverse(it.api_versions().finalized_features_epoch));
+        all
     }
 }

@@ -179,6 +179,7 @@ impl Outcome for Arc<OnceLock<Found>> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fallback {
     /// The error. For checks that must see what a new process would see, and for hosts whose old address may belong to another one.
+    /// Only after a slow lookup, the addresses can be half a minute old.
     None,
     /// The addresses of the last successful lookup, if there was one.
     LastKnown,

@@ -2,8 +2,9 @@
 
 use super::{BrokerLinks, OBSERVE_TIMEOUT, READ_TIMEOUT};
 use quorate_base::{NodeId, Offset};
-use quorate_client::{ClientError, host_port, versions_request};
+use quorate_client::{ClientError, NEWEST_TRIED_MAX, host_port, versions_request};
 use quorate_protocol::messages::{MetadataRequest, MetadataResponse};
+use std::collections::BTreeSet;
 
 /// Returns `current`, unless another running broker has applied more of the metadata log. That one then gets the next requests.
 pub(super) fn newest_broker(
@@ -18,26 +19,33 @@ pub(super) fn newest_broker(
     }
     // The current one is asked last, so it stays if it keeps up.
     let others = links.brokers().into_iter().filter(|id| *id != current);
-    let Some((offset, newest)) = highest_offset(links, others) else { return Ok(current) };
-    if links.call(current, versions_request(), 3, READ_TIMEOUT)?.finalized_features_epoch >= offset
-    {
-        return Ok(current);
+    let mut newer = offsets(links, others);
+    if !newer.is_empty() {
+        let own = links.call(current, versions_request(), 3, READ_TIMEOUT)?;
+        newer.retain(|(offset, _)| *offset > own.finalized_features_epoch);
     }
-    // A broker may advertise an address in another cluster.
-    if without_topics(links, newest)?.cluster_id != without_topics(links, current)?.cluster_id {
-        return Ok(current);
+    for (_, id) in newer.into_iter().rev().take(NEWEST_TRIED_MAX) {
+        // A broker may advertise an address in another cluster.
+        if let Ok(metadata) = without_topics(links, id)
+            && metadata.cluster_id == without_topics(links, current)?.cluster_id
+        {
+            links.prefer(id);
+            return Ok(id);
+        }
     }
-    links.prefer(newest);
-    Ok(newest)
+    Ok(current)
 }
 
-fn highest_offset(
+fn offsets(
     links: &mut BrokerLinks,
     brokers: impl Iterator<Item = NodeId>,
-) -> Option<(Offset, NodeId)> {
+) -> BTreeSet<(Offset, NodeId)> {
     let responses =
         links.call_each(brokers.map(|id| (id, versions_request())), 3, OBSERVE_TIMEOUT * 2);
-    responses.into_iter().filter_map(|(id, it)| Some((it.ok()?.finalized_features_epoch, id))).max()
+    responses
+        .into_iter()
+        .filter_map(|(id, it)| Some((it.ok()?.finalized_features_epoch, id)))
+        .collect()
 }
 
 fn without_topics(
@@ -102,8 +110,8 @@ mod tests {
         }
     }
 
-    /// Starts brokers 0 and 1, each with a cluster id and an offset. Each names itself as the controller. Returns the address of 0.
-    fn start(states: [(&str, Offset); 2]) -> Vec<String> {
+    /// Starts brokers from id 0, each with a cluster id and an offset. Each names itself as the controller. Returns the address of 0.
+    fn start<const N: usize>(states: [(&str, Offset); N]) -> Vec<String> {
         let listeners = states.map(|_| TcpListener::bind("127.0.0.1:0").unwrap());
         let brokers =
             Vec::from_iter((0..).zip(&listeners).map(|(node_id, it)| MetadataResponseBroker {
@@ -141,7 +149,7 @@ mod tests {
     #[test]
     fn metadata_comes_from_the_newest_broker() {
         for (second, expected) in [(("a", 9), 1), (("a", 1), 0), (("other", 9), 0)] {
-            let bootstrap = start([("a", 5), second]);
+            let bootstrap = start([("a", 5), second, ("other", 99)]);
             let state =
                 StateReader::default().read(&mut BrokerLinks::new(&bootstrap, Options::default()));
             assert_eq!(state.unwrap().controller, Some(NodeId(expected)), "{second:?}");

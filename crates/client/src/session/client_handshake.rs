@@ -5,10 +5,10 @@ use crate::ClientError;
 use crate::tls::host_of;
 use quorate_protocol::messages::api_versions_response::ApiVersion;
 use quorate_protocol::messages::{
-    ApiVersionsRequest, ApiVersionsResponse, SaslAuthenticateRequest, SaslAuthenticateResponse,
-    SaslHandshakeRequest, SaslHandshakeResponse,
+    ApiVersionsResponse, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
+    SaslHandshakeResponse,
 };
-use quorate_protocol::{AnyRequest, AnyResponse, ApiKey, ErrorCode, KStr};
+use quorate_protocol::{AnyRequest, AnyResponse, ApiKey, ErrorCode};
 use quorate_security::sasl::{Login, Mechanism};
 use std::time::{Duration, Instant};
 
@@ -58,11 +58,7 @@ impl Session {
         version: i16,
         now: Instant,
     ) -> Result<(), ClientError> {
-        let request = ApiVersionsRequest {
-            client_software_name: KStr::from("quorate"),
-            client_software_version: KStr::from(env!("CARGO_PKG_VERSION")),
-            ..Default::default()
-        };
+        let request = crate::versions_request();
         let (request, frame) = self.encode(&request.into(), Some(version))?;
         self.write(request, &frame, now);
         Ok(())
