@@ -12,7 +12,9 @@ use quorate_client::{
 };
 use quorate_metadata::{ConfigResource, Image};
 use quorate_ops::replacement::{Step, next_step};
-use quorate_ops::stop_brokers::{check_no_empty_broker, check_successors, may_stop_brokers};
+use quorate_ops::stop_brokers::{
+    brokers_silent_for, check_no_empty_broker, check_successors, may_stop_brokers,
+};
 use quorate_ops::{ObservedQuorum, may_stop};
 use quorate_reconciler::{Broker, Metadata, Quorum, Voter};
 use std::collections::{BTreeMap, BTreeSet};
@@ -145,6 +147,7 @@ impl RunningKafka {
         let (image, topics) = (&self.image, &self.image.topics);
         let name = |(topic, index)| Some(format!("{}-{index}", topics.by_id(topic)?.name));
         let can_cordon = image.metadata_version().supports_cordoned_dirs();
+        let silent = brokers_silent_for(image, &self.quorum, SILENCE);
         let mut brokers = BTreeMap::new();
         for broker in image.cluster.brokers() {
             let cordoned = broker.cordoned_directories.as_deref().unwrap_or_default();
@@ -153,6 +156,7 @@ impl RunningKafka {
             let seen = Broker {
                 is_registered: true,
                 is_fenced: !broker.is_active(),
+                is_silent: silent.contains(&broker.id),
                 is_cordoned: can_cordon.then_some(is_cordoned),
                 rack: broker.rack.as_ref().map(ToString::to_string).filter(|it| !it.is_empty()),
                 ..Broker::default()

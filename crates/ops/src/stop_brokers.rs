@@ -7,6 +7,7 @@ use quorate_base::NodeId;
 use quorate_controller::cluster_view::ClusterView;
 use quorate_controller::{ControllerConfig, RequiredInSync};
 use quorate_metadata::{Image, Partition};
+use std::time::Duration;
 
 /// Fails if a partition would stop working, or would be left with too few replicas in sync when its reassignment completes or is
 /// cancelled. A partition that has all its replicas and cannot spare even one does not count, because waiting does not help it.
@@ -58,10 +59,13 @@ pub fn may_stop_brokers(
 
 /// The unfenced brokers that do not fetch the metadata. They have just died, or hang, or have not found a new leader yet.
 pub fn brokers_without_fetch(image: &Image, quorum: &ObservedQuorum) -> Vec<NodeId> {
+    brokers_silent_for(image, quorum, quorum.fetch_timeout())
+}
+
+/// The unfenced brokers that have not fetched from the current leader within `time`.
+pub fn brokers_silent_for(image: &Image, quorum: &ObservedQuorum, time: Duration) -> Vec<NodeId> {
     let all = quorum.voters.values().chain(&quorum.observers);
-    let fetching = Vec::from_iter(
-        all.filter(|it| it.fetched_within(quorum.fetch_timeout())).map(|it| it.key.id),
-    );
+    let fetching = Vec::from_iter(all.filter(|it| it.fetched_within(time)).map(|it| it.key.id));
     image
         .cluster
         .brokers()
@@ -82,7 +86,8 @@ pub fn check_successors(
     };
     match silent.first().filter(|_| nodes.iter().any(works)) {
         Some(id) => Err(format!(
-            "broker {id} does not fetch the metadata, so it could take over no partition. If that lasts, repair it or delete its pod"
+            "broker {id} does not fetch the metadata, so it could take over no partition. If that lasts, repair it, or annotate its pod with \
+             strimzi.io/manual-rolling-update=true"
         )),
         None => Ok(()),
     }

@@ -31,6 +31,8 @@ pub struct Broker {
     pub is_registered: bool,
     /// Whether it is down, or shuts down.
     pub is_fenced: bool,
+    /// Whether it is not fenced, but has not fetched the metadata for a long time.
+    pub is_silent: bool,
     /// Replicas that it has, or gets in a reassignment.
     pub replicas: u64,
     /// Whether it gets no new replicas. `None`: this version of Kafka cannot cordon brokers.

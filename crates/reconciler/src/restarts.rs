@@ -167,6 +167,7 @@ fn candidates(seen: &Observed) -> Vec<Nodes> {
     let group = |id: NodeId| match is_controller(id) {
         // The others may not stop meanwhile, and a new pod may be the repair.
         true if metadata.quorum.unable_to_vote.contains(&id) => (0, None),
+        false if seen.broker(id).is_some_and(|it| it.is_silent) => (0, None),
         true if id == metadata.quorum.leader => (4, None),
         true => (1, None),
         false => (2 + u8::from(has_moves(id)), rack(id)),

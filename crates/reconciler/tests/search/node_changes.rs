@@ -323,3 +323,10 @@ fn voter_that_cannot_vote_restarts_first_and_keeps_the_others() {
     world.after(ScaleControllers(3));
     assert_eq!(world.voters(), [10, 11, 12]);
 }
+
+#[test]
+fn broker_that_does_not_fetch_restarts_first() {
+    let mut world = with_controllers();
+    world.broker(NodeId(2)).is_silent = true;
+    assert_eq!(world.after(Reconfigure).restarts()[0], 2);
+}
