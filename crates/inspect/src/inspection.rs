@@ -366,7 +366,12 @@ fn read_root(
         note(Location::of(&file), Kind::BackupWithProperties);
     }
     let meta = match MetaProperties::load(&FileDisk, &path) {
-        Ok(Some(meta)) => Some(meta),
+        Ok(Some(meta)) => {
+            if MetaProperties::is_from_zookeeper(&FileDisk, &path) {
+                note(Location::of(&file), Kind::ZooKeeperFormat);
+            }
+            Some(meta)
+        }
         Ok(None) => {
             let kind = match (&backup_of, check_no_restore(&FileDisk, &path)) {
                 (Some(cluster_id), _) => Kind::Backup { cluster_id: cluster_id.clone() },
@@ -374,10 +379,6 @@ fn read_root(
                 (None, Ok(())) => Kind::NotFormatted,
             };
             note(Location::of(&path), kind);
-            None
-        }
-        Err(StorageError::BadFile { why, .. }) if why.contains("version 0") => {
-            note(Location::of(&file), Kind::ZooKeeperFormat);
             None
         }
         Err(StorageError::BadFile { why, .. } | StorageError::DamagedProperties { why, .. }) => {

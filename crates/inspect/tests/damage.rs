@@ -331,7 +331,7 @@ const OTHER_DAMAGES: &[Damage] = &[
     }),
     ("backup-with-properties", PROBLEM, |c| fs::write(c.golden.root.join("mirror.json"), "{}").expect("can be")),
     ("bad-meta-properties", PROBLEM, |c| c.meta(|text| text.replace("node.id", "node.ident"))),
-    ("zookeeper-era", PROBLEM, |c| c.meta(|_| "version=0\nbroker.id=1\ncluster.id=x\n".to_owned())),
+    ("zookeeper-era", NOTE, |c| c.meta(|it| it.replace("version=1", "version=0").replace("node.id", "broker.id"))),
     ("reserved-directory-id", PROBLEM, |c| c.meta(|text| replace_line(&text, "directory.id", "AAAAAAAAAAAAAAAAAAAAAg"))),
     ("not-the-voters-directory", PROBLEM, |c| c.meta(|text| replace_line(&text, "directory.id", "wAAAAAAAQACAAAAAAAAAAg"))),
     ("other-nodes-directory", PROBLEM, |c| c.meta(|text| replace_line(&text, "node.id", "2"))),

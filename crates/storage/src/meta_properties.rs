@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 /// The file, in the root of each log directory.
 pub const META_PROPERTIES: &str = "meta.properties";
 
-/// The content of a version 1 file, the only version that KRaft knows.
+/// The content of the file. KRaft writes version 1. A broker that has begun with ZooKeeper keeps version 0 for ever.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct MetaProperties {
     /// Any text, normally a UUID.
@@ -41,6 +41,13 @@ impl MetaProperties {
         }
     }
 
+    /// Whether the file in `dir` can be read, and has version 0.
+    pub fn is_from_zookeeper(disk: &dyn Disk, dir: &Path) -> bool {
+        let text = read_text(disk, &dir.join(META_PROPERTIES)).ok().flatten().unwrap_or_default();
+        Properties::parse(text.as_bytes(), META_PROPERTIES)
+            .is_ok_and(|it| it.get("version").is_some_and(|it| it.value == "0"))
+    }
+
     /// Writes the file in `dir`, durably. `now_ms` is wall time, for the comment that Kafka writes.
     pub fn save(&self, disk: &dyn Disk, dir: &Path, now_ms: i64) -> Result<(), StorageError> {
         replace_file(disk, &dir.join(META_PROPERTIES), self.text(now_ms).as_bytes())
@@ -53,27 +60,21 @@ impl MetaProperties {
         let properties = Properties::parse(text.as_bytes(), META_PROPERTIES);
         let properties = properties.map_err(|error| error.to_string())?;
         let get = |key: &str| properties.get(key).map(|it| it.value.as_str());
-        match get("version") {
-            Some("1") => {}
-            Some("0") => {
-                return Err(Unusable::OtherVersion(
-                    "it has version 0, from the time of ZooKeeper; migrate the cluster to \
-                     KRaft with Kafka 3.9 first"
-                        .to_owned(),
-                ));
-            }
+        let id_key = match get("version") {
+            Some("1") => "node.id",
+            Some("0") => "broker.id",
             Some(other) => {
-                let why = format!("it has version {other}, this build reads version 1");
+                let why = format!("it has version {other}, this build reads versions 0 and 1");
                 return Err(Unusable::OtherVersion(why));
             }
             None => return Err("it has no version".into()),
-        }
-        let node_id = get("node.id").ok_or("it has no node.id")?;
+        };
+        let node_id = get(id_key).ok_or(format!("it has no {id_key}"))?;
         let node_id = node_id.parse::<NodeId>().ok();
         let directory_id = get("directory.id").map(str::parse::<Uuid>).transpose();
         Ok(MetaProperties {
             cluster_id: get("cluster.id").ok_or("it has no cluster.id")?.to_owned(),
-            node_id: node_id.ok_or("its node.id is not a number from 0 up")?,
+            node_id: node_id.ok_or(format!("its {id_key} is not a number from 0 up"))?,
             directory_id: directory_id.map_err(|error| format!("its directory.id: {error}"))?,
         })
     }
@@ -172,6 +173,12 @@ mod tests {
     }
 
     #[test]
+    fn file_of_a_migrated_broker_is_read() {
+        let meta = MetaProperties::parse("version=0\nbroker.id=11\ncluster.id=x\n");
+        assert_eq!(meta.map(|it| it.node_id), Ok(NodeId(11)));
+    }
+
+    #[test]
     fn kafkas_unicode_escapes_are_read() {
         let meta = MetaProperties::parse("version=1\nnode.id=1\ncluster.id=Z\\u00FCrich\n");
         assert_eq!(meta.map(|it| it.cluster_id), Ok("Zürich".to_owned()));
@@ -180,14 +187,10 @@ mod tests {
     #[test]
     fn other_versions_differ_from_damaged_files() {
         let parse = |text| MetaProperties::parse(text).unwrap_err();
-        for (text, part) in
-            [("version=0\nbroker.id=1\ncluster.id=x\n", "ZooKeeper"), ("version=7\n", "7")]
-        {
-            let Unusable::OtherVersion(why) = parse(text) else { panic!("{text}") };
-            assert!(why.contains(part), "{why}");
-        }
+        assert!(matches!(parse("version=7\n"), Unusable::OtherVersion(why) if why.contains('7')));
         for (text, part) in [
             ("", "empty"),
+            ("version=0\nnode.id=4\ncluster.id=x\n", "broker.id"),
             ("#\n#Sun Nov 22 14:16:22 UTC 2026\nnode.id=3\n", "no version"),
             ("version=1\ncluster.id=x\n", "node.id"),
             ("version=1\nnode.id=-4\ncluster.id=x\n", "from 0 up"),

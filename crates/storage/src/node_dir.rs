@@ -348,6 +348,14 @@ fn load_metas(
     let first = MetaProperties::load(disk, &config.root)?
         .ok_or_else(|| StorageError::NotFormatted { dir: config.root.clone() })?;
     check_owner(&config.root, &first, config.cluster_id.as_deref(), config.node_id)?;
+    if MetaProperties::is_from_zookeeper(disk, &config.root) {
+        let why = "it has version 0, so the directory belongs to a broker that has begun with ZooKeeper. Give the controller a \
+                   directory of its own";
+        return Err(StorageError::BadFile {
+            file: config.root.join(crate::META_PROPERTIES),
+            why: why.to_owned(),
+        });
+    }
     let mut metas = vec![(config.root.clone(), first)];
     for dir in config.other_roots.iter().filter(|dir| **dir != config.root) {
         let meta = MetaProperties::load(disk, dir)?.ok_or_else(|| {

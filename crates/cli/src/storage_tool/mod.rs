@@ -146,7 +146,14 @@ fn print_info(config: &StorageConfig) -> Result<(), Failure> {
         let directory =
             meta.directory_id.map(|id| format!(", directory.id={id}")).unwrap_or_default();
         let (cluster, node) = (&meta.cluster_id, meta.node_id);
-        outln!("Found metadata: {{cluster.id={cluster}{directory}, node.id={node}, version=1}}\n");
+        match config.log_dirs.iter().any(|it| MetaProperties::is_from_zookeeper(&FileDisk, it)) {
+            true => outln!(
+                "Found metadata: {{broker.id={node}, cluster.id={cluster}{directory}, version=0}}\n"
+            ),
+            false => outln!(
+                "Found metadata: {{cluster.id={cluster}{directory}, node.id={node}, version=1}}\n"
+            ),
+        }
     }
     match problems.len() {
         0 => return Ok(()),
