@@ -24,26 +24,51 @@ pub(crate) struct Readable {
 
 /// Opens the log in `dir`. Fails if no state can be read.
 pub(crate) fn open(snapshots: &Snapshots, dir: &Path) -> Result<Readable, StorageError> {
-    let verify = |id| SnapshotReader::verify(&ReadOnlyDisk::default(), &snapshots.path(id));
     let newest = snapshots.newest()?;
-    let whole = newest.map_or(Ok(()), verify).and_then(|()| read(Arc::default(), dir, newest));
-    let first = match whole {
-        Ok(log) => return Ok(Readable { parts: vec![log], damage: None }),
-        Err(error) if !is_damage(&error) => return Err(error),
-        Err(damage) => damage,
-    };
+    let whole = newest
+        .map_or(Ok(()), |id| verify(snapshots, id))
+        .and_then(|()| read(Arc::default(), dir, newest));
+    match whole {
+        Ok((log, was_restarted)) => {
+            // A log that was cut short, or has lost its first segments, opens without an error.
+            let is_short =
+                was_restarted || snapshots.list()?.iter().any(|it| it.offset < log.log_start());
+            let parts = if is_short { parts(snapshots, dir)? } else { Vec::new() };
+            let [first, second, ..] = &parts[..] else {
+                return Ok(Readable { parts: vec![log], damage: None });
+            };
+            let why = format!(
+                "its log cannot be read from offset {} to {}",
+                first.log_end(),
+                second.log_start()
+            );
+            Ok(Readable {
+                parts,
+                damage: Some(StorageError::Inconsistent { dir: dir.to_owned(), why }),
+            })
+        }
+        Err(error) if !is_damage(&error) => Err(error),
+        Err(damage) => match parts(snapshots, dir)? {
+            parts if parts.is_empty() => Err(damage),
+            parts => Ok(Readable { parts, damage: Some(damage) }),
+        },
+    }
+}
+
+fn verify(snapshots: &Snapshots, id: OffsetAndEpoch) -> Result<(), StorageError> {
+    SnapshotReader::verify(&ReadOnlyDisk::default(), &snapshots.path(id))
+}
+
+fn parts(snapshots: &Snapshots, dir: &Path) -> Result<Vec<LogReader>, StorageError> {
     let mut parts = Vec::<LogReader>::new();
     for start in [None].into_iter().chain(snapshots.list()?.into_iter().map(Some)) {
         let offset = start.map_or(0, |id| id.offset);
         let is_covered = parts.last().is_some_and(|it| it.log_end() >= offset);
-        if !is_covered && start.is_none_or(|id| verify(id).is_ok()) {
+        if !is_covered && start.is_none_or(|id| verify(snapshots, id).is_ok()) {
             parts.extend(read_until_damage(dir, start).filter(|it| it.log_end() > 0));
         }
     }
-    if parts.is_empty() {
-        return Err(first);
-    }
-    Ok(Readable { parts, damage: Some(first) })
+    Ok(parts)
 }
 
 /// Nothing is lost if this user only lacks a permission.
@@ -57,7 +82,7 @@ fn read_until_damage(dir: &Path, start: Option<OffsetAndEpoch>) -> Option<LogRea
     let mut later = segments_in(disk.as_ref(), dir).ok()?;
     loop {
         let error = match read(disk.clone(), dir, start) {
-            Ok(log) => return Some(log),
+            Ok((log, _)) => return Some(log),
             Err(error) => error,
         };
         let last = dir.join(segment_file_name(later.pop()?));
@@ -70,13 +95,15 @@ fn read_until_damage(dir: &Path, start: Option<OffsetAndEpoch>) -> Option<LogRea
     }
 }
 
-fn read(
+/// Also returns whether the snapshot has replaced the log.
+pub(crate) fn read(
     disk: Arc<ReadOnlyDisk>,
     dir: &Path,
     snapshot: Option<OffsetAndEpoch>,
-) -> Result<LogReader, StorageError> {
+) -> Result<(LogReader, bool), StorageError> {
     let disk: Arc<dyn Disk> = disk;
-    Ok(open_log(&disk, dir, LOG, snapshot, None)?.0.reader())
+    let (log, recovery) = open_log(&disk, dir, LOG, snapshot, None)?;
+    Ok((log.reader(), recovery.restarted_at.is_some()))
 }
 
 /// A view in which the log begins at `start`.
@@ -163,6 +190,38 @@ mod tests {
         assert!(find(&backup, Target::Newest).is_err());
         let left = (1..=9).filter(|it| find(&backup, Target::Offset(*it)).is_ok());
         assert_eq!(Vec::from_iter(left), [1, 2, 3, 5]);
+    }
+
+    /// Each segment keeps its first 0 to 3 records, or is deleted.
+    #[test]
+    fn cut_segments_cost_only_records_that_no_other_file_has() {
+        for case in 0..125 {
+            let (home, mut left) = (tempfile::tempdir().unwrap(), Vec::new());
+            let segments = write_backup(home.path()).split_off(2);
+            for ((path, base), kept) in segments.iter().zip([case % 5, case / 5 % 5, case / 25]) {
+                let bytes = fs::read(path).unwrap();
+                fs::remove_file(path).unwrap();
+                if kept < 4 {
+                    fs::write(path, &bytes[..bytes.len() / 3 * kept]).unwrap();
+                    left.extend((base.unwrap()..).take(kept));
+                }
+            }
+            let is_left = |target: &i64| {
+                [0, 2, 5]
+                    .into_iter()
+                    .any(|start| start <= *target && (start..*target).all(|it| left.contains(&it)))
+            };
+            for when in ["before", "after"] {
+                let backup = Backup::open(home.path()).unwrap();
+                let found = (1..=9).filter(|it| find(&backup, Target::Offset(*it)).is_ok());
+                assert_eq!(
+                    Vec::from_iter(found),
+                    Vec::from_iter((1..=9).filter(is_left)),
+                    "case {case}: {left:?} {when} the next backup"
+                );
+                drop(crate::Mirror::open(home.path(), "own", "backup", 1, 1));
+            }
+        }
     }
 
     #[test]

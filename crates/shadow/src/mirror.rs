@@ -77,6 +77,20 @@ pub(crate) fn check_own_snapshot(
     Err(ShadowError::NotAMirror { dir: dir.to_owned(), why })
 }
 
+/// Opening a log that ends before its newest snapshot would give up the whole history.
+fn check_reaches(dir: &Path, id: OffsetAndEpoch) -> Result<(), ShadowError> {
+    let Ok((_, true)) =
+        crate::backup_damage::read(Arc::default(), &dir.join(METADATA_DIR), Some(id))
+    else {
+        return Ok(());
+    };
+    let why = format!(
+        "its log ends before its snapshot at {id}. If it was copied, copy it again. Otherwise keep it for `quorate restore`, and \
+         begin a new backup in another directory"
+    );
+    Err(ShadowError::NotAMirror { dir: dir.to_owned(), why })
+}
+
 /// A directory with a copy that follows a quorum.
 pub struct Mirror {
     dir: PathBuf,
@@ -121,6 +135,7 @@ impl Mirror {
         let marked = mark.as_ref().map(|it| it.end).unwrap_or_default();
         if let Some(id) = newest.filter(|_| purpose == BACKUP && marked.offset > 0) {
             check_own_snapshot(dir, &snapshots, id, cluster_id, marked)?;
+            check_reaches(dir, id)?;
         }
         // A lost end is fetched again, even below the mark. Only the mark shows that a hole comes from a power cut.
         let (mut log, _) = match open_log(&disk, &metadata, LOG, newest, None) {
