@@ -165,8 +165,9 @@ impl ClusterSpec<'_> {
             let run = json!(["/usr/local/bin/quorate", "server", file]);
             (self.images.quorate.clone(), vec!["/usr/local/bin/quorate", "storage"], run)
         };
-        let cluster_id = self.cluster_id();
-        format.extend(["format", "--ignore-formatted", "--cluster-id", &cluster_id]);
+        let cluster_id = quorate_ops::kafka_arguments::cluster_id_arguments(&self.cluster_id());
+        format.extend(["format", "--ignore-formatted"]);
+        format.extend(cluster_id.iter().map(String::as_str));
         format.extend(["--config", &file]);
         let rack = rack_label(self.kafka).filter(|_| roles.is_broker).map(|label| {
             let field = json!({ "fieldPath": format!("metadata.labels['{label}']") });

@@ -9,6 +9,7 @@ mod findings;
 pub mod hashes;
 pub mod health;
 pub mod history;
+pub mod kafka_arguments;
 pub mod last_replicas;
 pub mod levels;
 pub mod lockout;

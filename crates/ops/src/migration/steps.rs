@@ -54,8 +54,9 @@ impl Commands<'_> {
             if !file.is_formatted() {
                 let command = if self.to_kafka { "kafka-storage.sh" } else { "quorate storage" };
                 let command = format!(
-                    "{command} format --cluster-id {} --config {path} --no-initial-controllers",
-                    self.observed.cluster_id
+                    "{command} format {} --config {path} --no-initial-controllers",
+                    crate::kafka_arguments::cluster_id_arguments(&self.observed.cluster_id)
+                        .join(" ")
                 );
                 let text = format!("format the directory of node {id}");
                 steps.push(Step::new(id, &text, Some(command)));
