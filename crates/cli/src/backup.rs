@@ -112,6 +112,11 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
         }
     }
     let end = backup.shadow.tip().end();
+    if backup.shadow.tip().image().awaits_copy() {
+        eprintln!(
+            "WARNING: this backup has no topics, because the quorum has not copied them yet. Back up ZooKeeper"
+        );
+    }
     let is_complete = goal.is_some_and(|goal| end.offset >= goal);
     let why = match outage.why {
         Some(why) if outage.told.is_some() || !is_complete => why,

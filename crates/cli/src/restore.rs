@@ -149,6 +149,9 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     {
         outln!("\n{warning}");
     }
+    if let Some(why) = quorate_ops::zookeeper::notices::before_rebuild(&restored.image) {
+        outln!("\nWARNING: {why}");
+    }
     let clock = crate::wall_clock::doubt(parsed, attempt, Some(restored.timestamp_ms));
     if parsed.has("dry-run") {
         if let Some(why) = clock {

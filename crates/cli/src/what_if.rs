@@ -15,6 +15,7 @@ use quorate_ops::what_if::{
     Decommission, Fence, InvalidQuestion, Memory, TopicPartition, Upgrade, decommission, fence,
     memory, unchecked_address, upgrade,
 };
+use quorate_ops::zookeeper::notices::check_copied;
 use quorate_protocol::features::Feature;
 use quorate_protocol::releases::BECOMES_DYNAMIC;
 use serde_json::{Value, json};
@@ -81,6 +82,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     };
     let mut notes = Vec::new();
     if stops_brokers {
+        check_copied(&state.image).map_err(Failure::failed)?;
         notes.extend(assumed.complete(&state.image, &state.brokers, || {
             state.quorum.as_ref().and_then(brokers_min_insync_replicas)
         }));

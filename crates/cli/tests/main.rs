@@ -6,6 +6,7 @@ mod support;
 
 mod backup;
 mod balance;
+mod before_copy;
 mod combined;
 mod connection_limits;
 mod container;

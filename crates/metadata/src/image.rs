@@ -50,6 +50,11 @@ impl Image {
         matches!(self.zk_migration, Some(ZkMigration::BeforeCopy | ZkMigration::DualWrite))
     }
 
+    /// Whether only ZooKeeper has the cluster's topics and settings so far.
+    pub fn awaits_copy(&self) -> bool {
+        self.zk_migration == Some(ZkMigration::BeforeCopy)
+    }
+
     /// Applies one record. On an error, the image is unchanged.
     ///
     /// Transaction markers are errors here, because they affect more than one image. The [`Replayer`](crate::Replayer)

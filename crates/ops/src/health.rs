@@ -70,6 +70,9 @@ pub fn health(observed: &ObservedQuorum, reports: &Reports) -> Health {
     health.compare_voter_lists(observed);
     let ready = || known.values().find(|it| it.report.not_ready.is_none());
     match known.get(&observed.leader_id).or_else(ready) {
+        Some(current) if current.report.awaits_copy => health
+            .unknown
+            .push(format!("brokers and partitions: {}", crate::zookeeper::notices::NOT_COPIED)),
         Some(current) => health.check_partitions(&current.report),
         None => health
             .unknown

@@ -140,6 +140,8 @@ pub struct NodeReport {
     pub is_stopping: bool,
     /// Whether its metadata says that a migration from ZooKeeper has begun, and not ended.
     pub is_migrating: bool,
+    /// See [`quorate_metadata::Image::awaits_copy`].
+    pub awaits_copy: bool,
     /// What does not work in the migration from ZooKeeper that it leads.
     pub migration_problem: Option<String>,
     /// Whether brokers in ZooKeeper mode depend on this leader: it cannot write to ZooKeeper, which a successor would have to do.

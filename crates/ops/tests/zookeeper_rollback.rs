@@ -282,3 +282,19 @@ fn change_after_the_last_comparison_must_reach_zookeeper() {
         assert_eq!(writes(&mut rollback, 1, &world), expected);
     }
 }
+
+#[test]
+fn recovered_quorum_that_takes_no_control_can_be_given_up() {
+    let mut world = world(DUAL_WRITE);
+    world.comparison = Comparison::new(["topic late".to_owned()].into(), 9);
+    let mut rollback = Rollback::new(true);
+    assert_eq!(step(&mut rollback, 0, &world).0, RollbackStep::Wait);
+    world.leader_epoch = 63_000_000;
+    let (next, text) = step(&mut Rollback::new(false), 0, &world);
+    assert_eq!(next, RollbackStep::Wait);
+    assert!(text.contains("--accept-loss") && !text.contains("restart the leading"), "{text}");
+    let (_, text) = step(&mut rollback, 1, &world);
+    assert!(text.contains("stop all controllers"), "{text}");
+    stop_controllers(&mut world);
+    assert!(writes(&mut rollback, 2, &world));
+}

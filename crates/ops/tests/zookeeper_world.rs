@@ -41,6 +41,7 @@ pub struct World {
     pub of_controllers: Reports,
     /// The voter that does not fetch.
     pub behind: Option<i32>,
+    pub leader_epoch: i32,
     pub leader_age: Option<Duration>,
     /// The program of controller 3000.
     pub program: Program,
@@ -81,6 +82,7 @@ impl World {
             comparison: Comparison::default(),
             of_controllers: Reports::new(),
             behind: None,
+            leader_epoch: 2,
             leader_age: None,
             program: Program::Kafka,
             wants_to_finalize: false,
@@ -160,7 +162,7 @@ impl World {
         let observed = ObservedQuorum {
             cluster_id: "c".to_owned(),
             leader_id: NodeId(3000),
-            leader_epoch: 2,
+            leader_epoch: self.leader_epoch,
             high_watermark: Some(500),
             clock_ahead_ms: None,
             finalized: BTreeMap::new(),

@@ -107,6 +107,8 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     let mut assumed = Assumptions::of_file(parsed.value("config"))?;
     let (source, brokers) = source(parsed)?;
     let told = source.read(question.scope())?;
+    quorate_ops::zookeeper::notices::check_copied(told.chronicle.image())
+        .map_err(Failure::failed)?;
     let note = assumed.complete(told.chronicle.image(), &brokers, || source.min_insync_replicas());
     let all = explanations(&told, &assumed.config, &question)?;
     // The value matters only where replicas are missing.

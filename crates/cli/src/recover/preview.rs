@@ -104,6 +104,12 @@ fn write_kept(out: &mut String, plan: &Plan) -> std::fmt::Result {
         writeln!(out, "Could be lost:")?;
         plan.may_lose.iter().try_for_each(|it| writeln!(out, "  - {it}"))?;
     }
+    let image = source.inspection.log.image.as_ref().filter(|_| !plan.may_lose.is_empty());
+    if let Some(why) =
+        image.and_then(|it| quorate_ops::zookeeper::notices::before_rebuild(&it.image))
+    {
+        writeln!(out, "WARNING: {why}")?;
+    }
     writeln!(out, "To be done:")?;
     writeln!(out, "  copy each directory that is changed")?;
     writeln!(

@@ -148,6 +148,12 @@ pub(super) fn zookeeper_that_does_not_follow(it: &Observation<'_>, findings: &mu
                     began no rollback, keep them: they may have changes that ZooKeeper lacks";
         return findings.add(Refusal, QUORUM, text);
     };
+    if is_rebuilt_without_control(it) {
+        let text = "it was restored or recovered, and has not taken charge in ZooKeeper since. If that lasts for a minute, see the \
+                    leader's log. If ZooKeeper has changes that the quorum lacks, no restart helps: run `quorate migrate-zk watch \
+                    --rollback --accept-loss`. That keeps what ZooKeeper has, and loses what only the quorum has";
+        return findings.add(Wait, QUORUM, text);
+    }
     let why = if epoch < observed.leader_epoch {
         format!("controller {leader} leads the quorum, but has not taken charge in ZooKeeper yet")
     } else if it.progress().is_none() {
@@ -163,6 +169,14 @@ pub(super) fn zookeeper_that_does_not_follow(it: &Observation<'_>, findings: &mu
         "{why}. If that lasts, correct the other findings, and look into that controller's log. A restart makes it begin again"
     );
     findings.add(Wait, "ZooKeeper", text);
+}
+
+/// Whether ZooKeeper still names a leader from before a `restore` or `recover`.
+pub(super) fn is_rebuilt_without_control(it: &Observation<'_>) -> bool {
+    let KraftQuorum::Running { observed, .. } = &it.quorum else { return false };
+    it.kraft_controller().is_some_and(|(_, epoch)| {
+        observed.leader_epoch.saturating_sub(epoch) >= quorate_base::RECOVERY_EPOCH_GAP
+    })
 }
 
 /// The operator asks whether to end the migration, which cannot be undone.

@@ -6,6 +6,7 @@ mod broker_rules;
 mod comparison;
 mod controller_rules;
 mod gates;
+pub mod notices;
 mod quorum_rules;
 mod rollback;
 mod znode_rules;

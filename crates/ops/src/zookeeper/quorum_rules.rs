@@ -29,7 +29,10 @@ pub(super) fn other_cluster(it: &Observation<'_>, findings: &mut Findings) {
         let text = format!(
             "it was formatted for cluster {}, but this cluster is {id}, so it refuses the brokers. {}",
             observed.cluster_id,
-            format_again(image, &format!(" with --cluster-id {id}"))
+            format_again(
+                image,
+                &format!(" with {}", crate::kafka_arguments::cluster_id_arguments(id).join(" "))
+            )
         );
         findings.add(Refusal, QUORUM, text);
     }
@@ -208,10 +211,16 @@ pub(super) fn lost_changes(it: &Observation<'_>, findings: &mut Findings) {
     let differences = &it.comparison.differences;
     // After a rollback, it is the quorum that is out of date.
     if !differences.is_empty() && it.kraft_controller().is_some() {
+        let advice = match super::gates::is_rebuilt_without_control(it) {
+            true => "ZooKeeper may have the only copy of these changes",
+            false => {
+                "Either the controllers have lost changes, which would be missing after a rollback, or a tool has written to \
+                 ZooKeeper. The next leader replaces all that by what the quorum has. So first repeat such a tool's changes with \
+                 --bootstrap-server, and then restart the leading controller"
+            }
+        };
         let text = format!(
-            "it differs from the quorum in {} place(s): {}. Either the controllers have lost changes, which would be missing after \
-             a rollback, or a tool has written to ZooKeeper. The next leader replaces all that by what the quorum has. So first \
-             repeat such a tool's changes with --bootstrap-server, and then restart the leading controller",
+            "it differs from the quorum in {} place(s): {}. {advice}",
             differences.len(),
             listed(&Vec::from_iter(differences))
         );

@@ -174,11 +174,15 @@ impl Rollback {
     ) -> RollbackStep {
         self.unchanged = None;
         let has_copy = it.migration() == Some(ZkMigration::DualWrite);
+        // Such a quorum may never write to ZooKeeper again.
+        let is_given_up = self.accepts_loss && gates::is_rebuilt_without_control(it);
         if has_copy && it.kraft_controller().is_some() {
-            quorum_rules::lost_changes(it, findings);
+            if !is_given_up {
+                quorum_rules::lost_changes(it, findings);
+                gates::zookeeper_that_does_not_follow(it, findings);
+            }
             quorum_rules::settings_that_stop_brokers(it, findings);
             znode_rules::unfinished_topics(it, findings);
-            gates::zookeeper_that_does_not_follow(it, findings);
             znode_rules::leftover_copy(it, findings);
             what_stays_behind(it, findings);
             let without_flag = it.voters_with_flag(false);
@@ -197,6 +201,7 @@ impl Rollback {
             gates::zookeeper_that_does_not_follow(it, findings);
         }
         let is_complete = in_kraft_mode.is_empty()
+            && !is_given_up
             && !findings.refuses()
             && !it.comparison.is_behind
             && !self.had_outage;

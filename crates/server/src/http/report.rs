@@ -63,6 +63,7 @@ impl HttpState {
                 && !telemetry.is_broker_settled.load(std::sync::atomic::Ordering::Relaxed),
             is_stopping: telemetry.is_stopping(),
             is_migrating: image.is_migrating(),
+awaits_copy: image.awaits_copy(),
             migration_problem: migration.problem(now.time).or_else(|| {
                 is_unserved.then(|| format!("brokers in ZooKeeper mode get no updates, because the leader lacks {}=true", quorate_config::ZK_MIGRATION_FLAG))
             }),
