@@ -77,7 +77,7 @@ impl Kind {
             Kind::ZooKeeperFormat => (Note, "zookeeper-era",
                 "meta.properties has version 0".into(),
                 "the directory belongs to a broker that has begun with ZooKeeper. Kafka keeps this version after a migration",
-                "nothing for a broker. A controller needs another directory"),
+                "nothing"),
             Kind::WrongCluster { expected, found } => (Problem, "foreign-cluster",
                 format!("it belongs to cluster {found}, not to {expected}"),
                 "directories of two clusters were mixed up; a node would refuse to start",

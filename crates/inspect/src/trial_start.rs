@@ -22,6 +22,10 @@ impl Inspection {
     }
 
     fn try_start(&self) -> Option<String> {
+        // Only a broker starts there.
+        if self.findings.iter().any(|it| matches!(it.kind, Kind::ZooKeeperFormat)) {
+            return None;
+        }
         let config = NodeDirConfig {
             root: self.root()?.path.clone(),
             other_roots: Vec::new(),

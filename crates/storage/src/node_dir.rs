@@ -348,7 +348,9 @@ fn load_metas(
     let first = MetaProperties::load(disk, &config.root)?
         .ok_or_else(|| StorageError::NotFormatted { dir: config.root.clone() })?;
     check_owner(&config.root, &first, config.cluster_id.as_deref(), config.node_id)?;
-    if MetaProperties::is_from_zookeeper(disk, &config.root) {
+    if disk.list(&config.root.join(METADATA_DIR)).is_err()
+        && MetaProperties::is_from_zookeeper(disk, &config.root)
+    {
         let why = "it has version 0, so the directory belongs to a broker that has begun with ZooKeeper. Give the controller a \
                    directory of its own";
         return Err(StorageError::BadFile {
