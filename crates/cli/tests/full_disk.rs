@@ -3,8 +3,8 @@
 
 use std::process::Command;
 
-/// Writes some history, crashes, fills the rest of the disk, and starts again. `$0` is the program, and `$1` the mount point.
-const SCRIPT: &str = r#"
+/// Mounts and formats the disk. `$0` is the program, and `$1` the mount point.
+const SETUP: &str = r#"
 set -e
 mount -t tmpfs -o size=16m small "$1"
 cat > "$1"/config <<END
@@ -19,6 +19,10 @@ metadata.log.max.record.bytes.between.snapshots=500
 END
 ip link set lo up
 "$0" storage format -t MkU3OEVBNTcwNTJENDM2Qg -c "$1"/config --standalone
+"#;
+
+/// Writes some history, crashes, fills the rest of the disk, and starts again.
+const FULL: &str = r#"
 log=$1/log/__cluster_metadata-0
 snapshots() { ls "$log"/*.checkpoint; }
 "$0" server "$1"/config &
@@ -30,8 +34,28 @@ cat /dev/zero > "$1"/rest || true
 while [ "$(snapshots | tail -n 1)" = "$newest" ]; do kill -0 $!; sleep 0.1; done
 "#;
 
+const UNMOUNTED: &str = r#"
+"$0" server "$1"/config &
+until "$0" status -b 127.0.0.1:9093; do kill -0 $!; done
+umount --lazy "$1"
+wait $! || true
+ls -R "$1" >&2
+[ ! -e "$1"/log/meta.properties ] && [ ! -e "$1"/log/__cluster_metadata-0 ]
+"#;
+
 #[test]
 fn start_on_a_full_disk_deletes_history() {
+    run(FULL);
+}
+
+#[test]
+fn unmounted_volume_leaves_no_clone() {
+    let log = run(UNMOUNTED);
+    assert!(log.contains("a volume was unmounted"), "{log}");
+}
+
+/// Asserts that the script succeeds, and returns its error output.
+fn run(script: &str) -> String {
     let mut command = Command::new("timeout");
     command.args([
         "-s",
@@ -45,7 +69,11 @@ fn start_on_a_full_disk_deletes_history() {
         "--kill-child",
     ]);
     let home = tempfile::tempdir().unwrap();
-    command.args(["bash", "-c", SCRIPT, env!("CARGO_BIN_EXE_quorate")]).arg(home.path());
+    command
+        .args(["bash", "-c", &[SETUP, script].concat(), env!("CARGO_BIN_EXE_quorate")])
+        .arg(home.path());
     let ended = command.output().unwrap();
-    assert!(ended.status.success(), "{}", String::from_utf8_lossy(&ended.stderr));
+    let log = String::from_utf8_lossy(&ended.stderr).into_owned();
+    assert!(ended.status.success(), "{log}");
+    log
 }

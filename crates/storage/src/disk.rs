@@ -31,6 +31,10 @@ pub trait Disk: Send + Sync + fmt::Debug {
     fn remove(&self, path: &Path) -> io::Result<()>;
     /// If this disk frees removed files in the background, waits for that for some seconds.
     fn wait_for_removals(&self) {}
+    /// Identifies the file system on which this directory is, or would be created. `None` if that is not known.
+    fn volume_of(&self, _dir: &Path) -> Option<u64> {
+        None
+    }
     /// Makes the names in a directory durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
     /// Makes a file read-only for its owner, and inaccessible for others (mode 0400).
@@ -55,6 +59,10 @@ pub trait DiskFile: Send + Sync + fmt::Debug {
     /// Whether `path` still names this file. False after the file was deleted, renamed or replaced.
     fn has_name(&self, _path: &Path) -> bool {
         true
+    }
+    /// Whether the file is known to have some name, so that it outlasts this process.
+    fn has_any_name(&self) -> bool {
+        false
     }
 }
 

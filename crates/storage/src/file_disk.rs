@@ -18,6 +18,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 pub struct FileDisk;
 
 impl Disk for FileDisk {
+    fn volume_of(&self, dir: &Path) -> Option<u64> {
+        std::path::absolute(dir).ok()?.ancestors().find_map(|it| Some(fs::metadata(it).ok()?.dev()))
+    }
+
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
         let missing: Vec<&Path> =
             dir.ancestors().take_while(|it| !it.as_os_str().is_empty() && !it.exists()).collect();
@@ -139,6 +143,10 @@ impl DiskFile for OsFile {
     fn sync(&self) -> io::Result<()> {
         // Syncs data and length, but not the timestamps.
         self.0.sync_data()
+    }
+
+    fn has_any_name(&self) -> bool {
+        self.0.metadata().is_ok_and(|it| it.nlink() > 0)
     }
 
     fn has_name(&self, path: &Path) -> bool {

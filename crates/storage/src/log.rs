@@ -24,6 +24,7 @@ use crate::segment::{INDEX_INTERVAL_BYTES, Segment, file_name};
 use bytes::Bytes;
 use quorate_base::{Offset, OffsetAndEpoch};
 use quorate_protocol::batch::{BatchError, BatchErrorKind, BatchHeader};
+use removed_files::Volumes;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
@@ -86,6 +87,8 @@ pub struct LogWriter {
     /// A lower limit for segments than the configured one, if the retention has found that the disk is small.
     pub(crate) segment_bytes_for_disk: u64,
     poisoned: bool,
+    /// As they were when the log was opened.
+    volumes: Volumes,
 }
 
 /// Reads the log; cheap to clone, for any thread.
@@ -111,6 +114,7 @@ impl LogWriter {
     ) -> Result<LogWriter, StorageError> {
         let dir = shared.dir.clone();
         let mut writer = LogWriter {
+            volumes: Volumes::of(disk.as_ref(), &shared.dir),
             checkpointed: match read_text(disk.as_ref(), &dir.join(EPOCH_CHECKPOINT)) {
                 // The file is rewritten from the log anyway.
                 Err(StorageError::BadFile { .. }) => None,

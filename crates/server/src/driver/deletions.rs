@@ -123,6 +123,10 @@ impl Disk for DeletesLater {
         let _ = done.recv_timeout(PATIENCE);
     }
 
+    fn volume_of(&self, dir: &Path) -> Option<u64> {
+        self.disk.volume_of(dir)
+    }
+
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
         self.disk.create_dir_all(dir)
     }

@@ -26,6 +26,22 @@ pub(super) struct OpenSnapshot {
     pub size: u64,
 }
 
+/// The file systems of the log's folder, and of the directory that contains it.
+#[derive(Debug)]
+pub(super) struct Volumes {
+    folder: Option<u64>,
+    root: Option<u64>,
+}
+
+impl Volumes {
+    pub(super) fn of(disk: &dyn Disk, folder: &Path) -> Volumes {
+        Volumes {
+            folder: disk.volume_of(folder),
+            root: folder.parent().and_then(|it| disk.volume_of(it)),
+        }
+    }
+}
+
 impl Shared {
     /// Whether the log has the last record of this snapshot, or begins right after it.
     pub(super) fn has_end_of(&self, id: OffsetAndEpoch) -> bool {
@@ -42,7 +58,7 @@ impl LogWriter {
     ///
     /// | error | cause | afterwards |
     /// |---|---|---|
-    /// | [`StorageError::FilesRemoved`] | the last segment has lost its name, or another file has a segment's name | the files are written again, and the log is [`StorageError::Poisoned`] |
+    /// | [`StorageError::FilesRemoved`] | the last segment has lost its name, or another file has a segment's name | the files are written again unless their volume was unmounted, and the log is [`StorageError::Poisoned`] |
     /// | [`StorageError::FileDamaged`] | a file was truncated or overwritten | only [`LogWriter::replace_damaged`] works |
     /// | [`StorageError::FileMissing`] | a deleted file could not be written again | the log works, and the next call tries again |
     pub fn check_in_place(&mut self) -> Result<Vec<PathBuf>, StorageError> {
@@ -69,6 +85,7 @@ impl LogWriter {
     fn give_up(&mut self, file: PathBuf) -> StorageError {
         self.poisoned = true;
         let outcome = match self.write_again() {
+            Err(error @ StorageError::FilesRemoved { .. }) => return error,
             Ok(saved) if saved.is_empty() => {
                 "This process still had the records open, and has written them again in the same place. Start it again"
                     .to_owned()
@@ -199,8 +216,30 @@ impl LogWriter {
         Ok(self.disk.len(path).at("look at", path)?.is_some_and(|len| len > 0))
     }
 
-    /// Creates the log's directory and `meta.properties` again, if they are gone.
+    /// A copy below the mount point would start as this voter, and the next mount would hide all that it has acknowledged.
+    fn check_still_mounted(&self) -> Result<(), StorageError> {
+        let now = Volumes::of(self.disk.as_ref(), &self.dir);
+        let segments = crate::segments_in(self.disk.as_ref(), &self.dir).ok();
+        // Without a folder, only a link to another disk may have been deleted.
+        let has_changed = now.root != self.volumes.root
+            || (segments.is_some() && now.folder != self.volumes.folder);
+        // Saved files keep another log from starting.
+        let has_no_log = segments.is_none_or(|it| it.is_empty());
+        let shared = read_lock(&self.shared);
+        if has_changed && has_no_log && last(&shared).file.has_any_name() {
+            let outcome = "The path leads to another file system now: a volume was unmounted, or mounted over it, or a link was changed. \
+                           The records are still on the former one. Undo that change, and start this process again. Do not format the directory";
+            return Err(StorageError::FilesRemoved {
+                file: last(&shared).path.clone(),
+                outcome: outcome.to_owned(),
+            });
+        }
+        Ok(())
+    }
+
+    /// Creates the log's directory and `meta.properties` again, if they are gone. Fails if their volume was unmounted.
     pub fn put_back_directory(&self) -> Result<(), StorageError> {
+        self.check_still_mounted()?;
         self.disk.create_dir_all(&self.dir).at("create", &self.dir)?;
         self.put_back_meta_properties().map(drop)
     }
