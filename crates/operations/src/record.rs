@@ -506,12 +506,12 @@ impl Record {
 impl fmt::Display for Key {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Key::Proposal(id) => write!(f, "proposal/{id}"),
-            Key::Moves(id, part) => write!(f, "moves/{id}/{part}"),
-            Key::Approval(id) => write!(f, "approval/{id}"),
-            Key::Stop(id) => write!(f, "stop/{id}"),
-            Key::Limits(id) => write!(f, "limits/{id}"),
-            Key::Operation(id) => write!(f, "operation/{id}"),
+            Key::Proposal(TaskId(id)) => write!(f, "proposal/{id}"),
+            Key::Moves(TaskId(id), part) => write!(f, "moves/{id}/{part}"),
+            Key::Approval(TaskId(id)) => write!(f, "approval/{id}"),
+            Key::Stop(TaskId(id)) => write!(f, "stop/{id}"),
+            Key::Limits(TaskId(id)) => write!(f, "limits/{id}"),
+            Key::Operation(TaskId(id)) => write!(f, "operation/{id}"),
             Key::Owner => f.write_str("owner"),
             Key::Broker(id) => write!(f, "broker/{id}"),
             Key::Fence(epoch) => write!(f, "fence/{epoch}"),

@@ -13,17 +13,26 @@ use std::sync::Arc;
 #[serde(try_from = "String", into = "String")]
 pub struct TaskId(pub Uuid);
 
+/// Java's format for UUIDs, as in Cruise Control. Stored records have Kafka's.
 impl fmt::Display for TaskId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
+        let hex = format!("{:032x}", self.0.as_u128());
+        f.pad(&[&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-"))
     }
 }
 
+/// Accepts both formats.
 impl FromStr for TaskId {
     type Err = ParseUuidError;
 
     fn from_str(text: &str) -> Result<TaskId, ParseUuidError> {
-        Uuid::from_str(text).map(TaskId)
+        let hex = text.replace('-', "");
+        let is_javas = text.split('-').map(str::len).eq([8, 4, 4, 4, 12])
+            && hex.bytes().all(|it| it.is_ascii_hexdigit());
+        match u128::from_str_radix(&hex, 16) {
+            Ok(number) if is_javas => Ok(TaskId(Uuid::from_u128(number))),
+            _ => Uuid::from_str(text).map(TaskId),
+        }
     }
 }
 
@@ -37,7 +46,7 @@ impl TryFrom<String> for TaskId {
 
 impl From<TaskId> for String {
     fn from(id: TaskId) -> String {
-        id.to_string()
+        id.0.to_string()
     }
 }
 
@@ -283,4 +292,13 @@ pub enum ClientResponse {
     Limited(Option<TaskId>),
     /// To `Fence`: the highest stored epoch, or 0.
     Fence(u64),
+}
+
+#[cfg(test)]
+#[test]
+fn stored_ids_keep_kafkas_format() {
+    let id = TaskId(Uuid::from_u128(1));
+    assert_eq!(id.to_string(), "00000000-0000-0000-0000-000000000001");
+    assert_eq!(String::from(id), "AAAAAAAAAAAAAAAAAAAAAQ");
+    assert_eq!(crate::record::Key::Moves(id, 2).to_string(), "moves/AAAAAAAAAAAAAAAAAAAAAQ/2");
 }

@@ -2,7 +2,7 @@
 
 use super::channel::{Channel, unexpected};
 use super::endpoint::Endpoint;
-use super::error::{ApiError, task_text};
+use super::error::ApiError;
 use super::handler::ApiResponse;
 use super::query::{Query, wrong};
 use crate::Controls;
@@ -75,7 +75,7 @@ pub(crate) async fn admin(
             wrong("no operation runs: name the limits in the request that starts one, or in the balancer's file")
         })?;
         let changes = changes.join("; ");
-        let text = format!("New limits of task {}. {changes}.", task_text(task));
+        let text = format!("New limits of task {task}. {changes}.");
         result["ongoingConcurrencyChangeRequest"] = json!(text);
     }
     if changes_healing {

@@ -1,7 +1,6 @@
 //! Errors, with the texts that Cruise Control's clients search for.
 
 use super::endpoint::Endpoint;
-use quorate_base::Uuid;
 use quorate_operations::{Refused, TaskId};
 
 /// Why a request fails.
@@ -57,7 +56,7 @@ impl From<Refused> for ApiError {
                 "java.lang.IllegalStateException: Cannot start a new execution while there is an ongoing execution. \
                  Please use stop_ongoing_execution=true to stop ongoing execution and start a new one. The ongoing \
                  execution is task {}.",
-                task_text(task)
+                task
             ),
             Refused::Impossible { why } => {
                 format!(
@@ -86,37 +85,22 @@ pub(crate) fn poll_again(why: &str) -> ApiError {
     ))
 }
 
-/// A task id in Java's format for UUIDs.
-pub(crate) fn task_text(task: TaskId) -> String {
-    let hex = format!("{:032x}", task.0.as_u128());
-    format!("{}-{}-{}-{}-{}", &hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..])
-}
-
-/// Parses the output of [`task_text`], or Kafka's format, which the log and the command line use.
+/// Parses the id of a task in a request.
 pub(crate) fn parse_task(text: &str) -> Option<TaskId> {
-    let parts: Vec<&str> = text.trim().split('-').collect();
-    let lengths = [8, 4, 4, 4, 12];
-    let fits = parts.len() == 5
-        && parts.iter().zip(lengths).all(|(part, length)| {
-            part.len() == length && part.bytes().all(|byte| byte.is_ascii_hexdigit())
-        });
-    if !fits {
-        return text.trim().parse().ok();
-    }
-    u128::from_str_radix(&parts.concat(), 16).ok().map(Uuid::from_u128).map(TaskId)
+    text.trim().parse().ok()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_base::NodeId;
+    use quorate_base::{NodeId, Uuid};
 
     #[test]
     fn task_ids_are_written_as_java_does() {
         let id = TaskId(Uuid::from_u128(0x0123_4567_89ab_4def_8012_3456_789a_bcde));
-        assert_eq!(task_text(id), "01234567-89ab-4def-8012-3456789abcde");
-        assert_eq!(parse_task(&task_text(id)), Some(id));
+        assert_eq!(id.to_string(), "01234567-89ab-4def-8012-3456789abcde");
         assert_eq!(parse_task(&id.to_string()), Some(id));
+        assert_eq!(parse_task(&id.0.to_string()), Some(id));
         for wrong in [
             "",
             "1-2-3-4-5",

@@ -1,7 +1,7 @@
 //! Converts between HTTP and the requests and responses of the API.
 
 use super::endpoint::Endpoint;
-use super::error::{ApiError, parse_task, task_text};
+use super::error::{ApiError, parse_task};
 use super::handler::{Api, ApiRequest, ApiResponse};
 use super::operation::{EXPECTED_TOPICS, TopicsBody};
 use super::query::Query;
@@ -242,7 +242,7 @@ fn write(
         }
     };
     if let Some(task) = task {
-        let id = task_text(task);
+        let id = task.to_string();
         // While a client waits, the cookie for this path contains its task. After the final response it is no longer
         // needed.
         let end = if status == 202 { "" } else { "; Max-Age=0" };

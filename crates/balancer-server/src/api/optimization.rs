@@ -1,6 +1,5 @@
 //! Converts the result of a plan to Cruise Control's `OptimizationResult`.
 
-use super::error::task_text;
 use super::query::Query;
 use quorate_operations::{BrokerLoad, PartitionMove, Report, Task};
 use serde_json::{Value, json};
@@ -75,7 +74,7 @@ fn result_of(report: &Report) -> Value {
 pub(crate) fn progress(task: &Task, now_ms: i64) -> Value {
     let step = json!({
         "step": "GENERATING_CLUSTER_MODEL",
-        "description": format!("Task {} is making a plan.", task_text(task.id)),
+        "description": format!("Task {} is making a plan.", task.id),
         "time-in-ms": (now_ms - task.call.received_ms).max(0),
         "completionPercentage": 0.0,
     });

@@ -1,6 +1,5 @@
 //! `GET state`: the state of the balancer.
 
-use super::error::task_text;
 use crate::{Controls, Detected, Observation};
 use quorate_balancer::detect::{Finding, Healing, Kind};
 use quorate_base::utc_text;
@@ -63,7 +62,7 @@ fn executor_state(executor: &ExecutorState) -> Value {
     let total = executor.total_mb.clamp(1, i32::MAX as u64);
     let mut json = json!({
         "state": state,
-        "triggeredUserTaskId": task_text(task),
+        "triggeredUserTaskId": task.to_string(),
         "triggeredTaskReason": format!("{reason} (Date: {})", date(executor.started_ms)),
         "totalDataToMove": total,
         "finishedDataMovement": executor.finished_mb.clamp(1, total),
@@ -112,7 +111,7 @@ fn problem(detected: &Detected) -> Value {
         "status": if detected.task.is_some() { "FIX_STARTED" } else { "DETECTED" },
     });
     if let Some(task) = detected.task {
-        json["userTaskId"] = json!(task_text(task));
+        json["userTaskId"] = json!(task.to_string());
     }
     json
 }

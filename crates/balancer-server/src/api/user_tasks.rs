@@ -1,6 +1,5 @@
 //! `GET user_tasks`: the status and results of earlier requests.
 
-use super::error::task_text;
 use super::optimization::optimization_result;
 use super::query::Query;
 use quorate_operations::{Task, TaskStatus};
@@ -32,7 +31,7 @@ pub(crate) fn user_tasks(tasks: &[Task], query: &Query) -> Value {
 
 fn user_task(task: &Task, with_response: bool) -> Value {
     let mut json = json!({
-        "UserTaskId": task_text(task.id),
+        "UserTaskId": task.id.to_string(),
         "RequestURL": task.call.request_line,
         "ClientIdentity": task.call.client,
         "StartMs": task.call.received_ms.to_string(),
