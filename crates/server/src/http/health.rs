@@ -264,7 +264,7 @@ pub fn is_safe_to_stop(view: &CoreView, node: NodeId, node_id: NodeId, now: Now)
         let leader = quorum.leader.and_then(|id| quorum.voters.iter().find(|it| it.key.id == id));
         let why = match leader {
             Some(leader) => format!(
-                "this node is not the leader; ask node {} ({})",
+                "this node is not the leader; ask node {} at its quorate.http.listener, or run `quorate quorum safe-to-stop`. Its Kafka listeners are {}",
                 leader.key.id,
                 endpoints(&leader.listeners).join(", ")
             ),
