@@ -22,6 +22,7 @@ mod going_back;
 mod history;
 mod hostile_requests;
 mod http;
+mod lost_authorizer;
 mod migrate;
 mod next_start;
 mod old_connections;

@@ -82,6 +82,7 @@ pub fn health(observed: &ObservedQuorum, reports: &Reports) -> Health {
     health.add_version(observed);
     health.check_clocks(&known);
     health.compare_settings(&known);
+    health.check_acls(&known);
     health.add_refusals(&known);
     let expires = known.iter().filter_map(|(id, it)| Some((it.report.certificate_expires_ms?, id)));
     if let Some((ms, id)) = expires.min() {
@@ -270,6 +271,19 @@ impl Health {
             self.problems.push(format!(
                 "The controllers differ in their {subject}, so a failover changes what is allowed. Make their files alike:{}",
                 lines.collect::<String>()
+            ));
+        }
+    }
+
+    fn check_acls(&mut self, known: &Known<'_>) {
+        let ids = Vec::from_iter(
+            known.iter().filter(|(_, it)| it.report.ignored_acls > 0).map(|(id, _)| *id),
+        );
+        if !ids.is_empty() {
+            self.problems.push(format!(
+                "Controllers ignore the cluster's ACLs: {}. While one of them leads, any user can delete topics. Set \
+                 authorizer.class.name there. If you want no authorization, set it once more, and delete the ACLs",
+                list(&ids)
             ));
         }
     }

@@ -150,6 +150,8 @@ pub struct NodeReport {
     pub is_last_with_migration: bool,
     /// See [`crate::stop_node::voters_without_migration`].
     pub voters_without_migration: Vec<NodeId>,
+    /// How many ACLs it does not apply, because it has no authorizer.
+    pub ignored_acls: usize,
     /// Why it gets no new ticket or token.
     pub not_renewed: Option<String>,
     /// Why it could not start with its metadata files, stores or keytabs as they are now.

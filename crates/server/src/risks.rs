@@ -102,6 +102,11 @@ impl Risks {
         all.into_iter().filter_map(|(kind, text)| Some((kind, text?))).collect()
     }
 
+    /// How many ACLs this node does not apply, because it has no authorizer.
+    pub(crate) fn ignored_acls(&self, image: &Image) -> usize {
+        if self.authorizer.is_none() { image.acls.len() } else { 0 }
+    }
+
     /// The user of the controllers and the explanation, if this node's authorizer denies that user.
     pub(crate) fn denied(&self, image: &Image) -> Option<(Principal, String)> {
         let (authorizer, user) = (self.authorizer.as_ref()?, self.current_user()?);

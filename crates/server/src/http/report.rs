@@ -73,6 +73,7 @@ awaits_copy: image.awaits_copy(),
             not_renewed: risks.zip(view.as_deref()).and_then(|(it, view)| it.not_renewed(view)),
             unusable_file: of_metadata.or(of_login),
             unwritable: self.unwritable(view.as_deref(), now),
+ignored_acls: risks.map_or(0, |it| it.ignored_acls(&image)),
             refusals: telemetry.audit.refusals(),
             shared_settings: risks.map(|it| it.shared_settings.clone()).unwrap_or_default(),
         }
