@@ -293,6 +293,10 @@ fn recovered_quorum_that_takes_no_control_can_be_given_up() {
     let (next, text) = step(&mut Rollback::new(false), 0, &world);
     assert_eq!(next, RollbackStep::Wait);
     assert!(text.contains("--accept-loss") && !text.contains("restart the leading"), "{text}");
+    world.register_broker(2, false);
+    let (_, text) = step(&mut rollback, 1, &world);
+    assert!(text.contains("is an outage") && text.contains("topic late"), "{text}");
+    world.register_broker(2, true);
     let (_, text) = step(&mut rollback, 1, &world);
     assert!(text.contains("stop all controllers"), "{text}");
     stop_controllers(&mut world);

@@ -151,7 +151,8 @@ pub(super) fn zookeeper_that_does_not_follow(it: &Observation<'_>, findings: &mu
     if is_rebuilt_without_control(it) {
         let text = "it was restored or recovered, and has not taken charge in ZooKeeper since. If that lasts for a minute, see the \
                     leader's log. If ZooKeeper has changes that the quorum lacks, no restart helps: run `quorate migrate-zk watch \
-                    --rollback --accept-loss`. That keeps what ZooKeeper has, and loses what only the quorum has";
+                    --rollback --accept-loss`. That keeps what ZooKeeper has, and loses what only the quorum has. If brokers run \
+                    in KRaft mode, it is also an outage";
         return findings.add(Wait, QUORUM, text);
     }
     let why = if epoch < observed.leader_epoch {

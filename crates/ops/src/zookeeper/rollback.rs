@@ -177,7 +177,9 @@ impl Rollback {
         // Such a quorum may never write to ZooKeeper again.
         let is_given_up = self.accepts_loss && gates::is_rebuilt_without_control(it);
         if has_copy && it.kraft_controller().is_some() {
-            if !is_given_up {
+            if is_given_up {
+                cost_of_giving_up(it, findings);
+            } else {
                 quorum_rules::lost_changes(it, findings);
                 gates::zookeeper_that_does_not_follow(it, findings);
             }
@@ -347,6 +349,22 @@ impl Rollback {
             _ => return None,
         };
         Some(format!("it may lack changes, because {why}"))
+    }
+}
+
+fn cost_of_giving_up(it: &Observation<'_>, findings: &mut Findings) {
+    let differences = Vec::from_iter(&it.comparison.differences);
+    if !differences.is_empty() {
+        findings.add(
+            Warning,
+            QUORUM,
+            format!("the rollback keeps what ZooKeeper has for {}", listed(&differences)),
+        );
+    }
+    if !brokers_in_kraft_mode(it).is_empty() {
+        let text = "it sends nothing to brokers in ZooKeeper mode. So this rollback is an outage: a restarted broker serves no client \
+                    until its end";
+        findings.add(Warning, QUORUM, text);
     }
 }
 
