@@ -80,9 +80,14 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
         "decommission" => true,
         _ => state.with_other_halves(&ids(value)?).iter().any(|id| state.is_broker(*id)),
     };
+    // Before the copy from ZooKeeper, a broker may not be registered yet.
+    if stops_brokers
+        || (question != "upgrade" && !ids(value)?.iter().all(|id| state.is_controller(*id)))
+    {
+        check_copied(&state.image).map_err(Failure::failed)?;
+    }
     let mut notes = Vec::new();
     if stops_brokers {
-        check_copied(&state.image).map_err(Failure::failed)?;
         notes.extend(assumed.complete(&state.image, &state.brokers, || {
             state.quorum.as_ref().and_then(brokers_min_insync_replicas)
         }));
