@@ -34,6 +34,18 @@ cat /dev/zero > "$1"/rest || true
 while [ "$(snapshots | tail -n 1)" = "$newest" ]; do kill -0 $!; sleep 0.1; done
 "#;
 
+const UNMOUNTED_BEHIND_LINK: &str = r#"
+mkdir "$1"/disk
+mount -t tmpfs -o size=16m other "$1"/disk
+mv "$1"/log/__cluster_metadata-0 "$1"/disk
+ln -s "$1"/disk/__cluster_metadata-0 "$1"/log
+"$0" server "$1"/config &
+until "$0" status -b 127.0.0.1:9093; do kill -0 $!; done
+umount --lazy "$1"/disk
+wait $! || true
+[ -z "$(ls "$1"/disk)" ]
+"#;
+
 const UNMOUNTED: &str = r#"
 "$0" server "$1"/config &
 until "$0" status -b 127.0.0.1:9093; do kill -0 $!; done
@@ -50,8 +62,9 @@ fn start_on_a_full_disk_deletes_history() {
 
 #[test]
 fn unmounted_volume_leaves_no_clone() {
-    let log = run(UNMOUNTED);
-    assert!(log.contains("a volume was unmounted"), "{log}");
+    for log in [UNMOUNTED, UNMOUNTED_BEHIND_LINK].map(run) {
+        assert!(log.contains("a volume was unmounted"), "{log}");
+    }
 }
 
 /// Asserts that the script succeeds, and returns its error output.

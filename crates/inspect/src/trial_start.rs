@@ -22,10 +22,7 @@ impl Inspection {
     }
 
     fn try_start(&self) -> Option<String> {
-        // Only a broker starts there.
-        if self.findings.iter().any(|it| matches!(it.kind, Kind::ZooKeeperFormat)) {
-            return None;
-        }
+        let is_of_broker = self.findings.iter().any(|it| matches!(it.kind, Kind::ZooKeeperFormat));
         let config = NodeDirConfig {
             root: self.root()?.path.clone(),
             other_roots: Vec::new(),
@@ -37,6 +34,11 @@ impl Inspection {
         match open_node_dir(disk, &config, &mut Prng::new(0), 0).err()? {
             // These say nothing about the content. The controller may run as another user.
             StorageError::Locked { .. } | StorageError::Io { .. } => None,
+            StorageError::BadFile { file, .. }
+                if is_of_broker && file.ends_with(quorate_storage::META_PROPERTIES) =>
+            {
+                None
+            }
             refusal => Some(refusal.to_string()),
         }
     }

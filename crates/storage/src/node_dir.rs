@@ -348,9 +348,10 @@ fn load_metas(
     let first = MetaProperties::load(disk, &config.root)?
         .ok_or_else(|| StorageError::NotFormatted { dir: config.root.clone() })?;
     check_owner(&config.root, &first, config.cluster_id.as_deref(), config.node_id)?;
-    if disk.list(&config.root.join(METADATA_DIR)).is_err()
-        && MetaProperties::is_from_zookeeper(disk, &config.root)
-    {
+    // Such a broker may still need ZooKeeper mode, and a new directory id would be saved as version 1.
+    let has_run_with_kraft =
+        || first.directory_id.is_some() && disk.list(&config.root.join(METADATA_DIR)).is_ok();
+    if MetaProperties::is_from_zookeeper(disk, &config.root) && !has_run_with_kraft() {
         let why = "it has version 0, so the directory belongs to a broker that has begun with ZooKeeper. Give the controller a \
                    directory of its own";
         return Err(StorageError::BadFile {

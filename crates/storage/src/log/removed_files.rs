@@ -220,9 +220,11 @@ impl LogWriter {
     fn check_still_mounted(&self) -> Result<(), StorageError> {
         let now = Volumes::of(self.disk.as_ref(), &self.dir);
         let segments = crate::segments_in(self.disk.as_ref(), &self.dir).ok();
-        // Without a folder, only a link to another disk may have been deleted.
-        let has_changed = now.root != self.volumes.root
-            || (segments.is_some() && now.folder != self.volumes.folder);
+        // A link to another disk stays if that is unmounted. If the link was deleted, the log has to be written again.
+        let siblings = self.dir.parent().and_then(|it| self.disk.list(it).ok()).unwrap_or_default();
+        let has_entry = siblings.iter().any(|name| self.dir.ends_with(name));
+        let has_changed =
+            now.root != self.volumes.root || (has_entry && now.folder != self.volumes.folder);
         // Saved files keep another log from starting.
         let has_no_log = segments.is_none_or(|it| it.is_empty());
         let shared = read_lock(&self.shared);
