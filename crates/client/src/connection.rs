@@ -1,7 +1,7 @@
 use crate::session::Session;
 use crate::stream::{Stream, addresses_of};
 use crate::tls::tls_fault;
-use crate::{ClientError, diagnosis, first_of_name};
+use crate::{ClientError, OneCluster, diagnosis, first_of_name};
 use bytes::Bytes;
 use quorate_protocol::messages::ApiVersionsResponse;
 use quorate_protocol::{AnyRequest, AnyResponse, ApiKey, Request};
@@ -26,6 +26,8 @@ pub struct Options {
     /// Whether to use the result of a recent lookup if DNS does not respond. A check must not: `safe-to-stop` would allow a restart
     /// after which the node finds nobody. In any case, a slow lookup is not repeated for half a minute.
     pub reuses_lookups: bool,
+    /// If set, each new connection to a broker asks for its cluster id.
+    pub one_cluster: Option<Arc<OneCluster>>,
     /// TLS and login; all connections of a process share it.
     pub security: Arc<ClientSecurity>,
 }
@@ -38,6 +40,7 @@ impl Default for Options {
             request_timeout: Duration::from_secs(30),
             response_max_bytes: 100 * 1024 * 1024,
             reuses_lookups: false,
+            one_cluster: None,
             security: ClientSecurity::plaintext(),
         }
     }
@@ -96,7 +99,13 @@ impl Connection {
             {
                 Err(diagnosis::before_any_response(address, at, connection.options(), error))
             }
-            greeted => greeted.map(|()| connection),
+            Err(error) => Err(error),
+            Ok(()) => {
+                if let Some(cluster) = connection.options().one_cluster.clone() {
+                    cluster.check(&mut connection)?;
+                }
+                Ok(connection)
+            }
         }
     }
 

@@ -23,6 +23,7 @@ pub mod listings;
 mod live_image;
 mod live_log;
 mod newest;
+mod one_cluster;
 mod quorum;
 #[cfg(feature = "records")]
 pub mod records;
@@ -45,6 +46,7 @@ pub use identity::identity_request;
 pub use live_image::{LiveImage, Progress};
 pub use live_log::{Comparison, LiveError, LiveLog, LiveOptions, Step};
 pub use newest::{NEWEST_TRIED_MAX, versions_request};
+pub use one_cluster::OneCluster;
 pub use quorum::{CONTROLLERS, DescribedQuorum, NoLeader, Quorum, host_port};
 pub use session::{BeginLogin, Session, Traffic};
 pub use stream::{Stream, addresses_of};

@@ -139,6 +139,18 @@ mod tests {
     }
 
     #[test]
+    fn address_of_another_cluster_is_not_used() {
+        let (own, other) = (start([("a", 5)]), start([("b", 5)]));
+        let options = Options { one_cluster: Some(Default::default()), ..Default::default() };
+        let ask = |bootstrap: Vec<String>| {
+            Brokers::connect(bootstrap, options.clone())?.call_any(MetadataRequest::default())
+        };
+        ask(own.clone()).unwrap();
+        assert!(ask(other.clone()).unwrap_err().to_string().contains("belongs to cluster b"));
+        assert_eq!(ask([other, own].concat()).unwrap().cluster_id, Some("a".into()));
+    }
+
+    #[test]
     fn other_threads_ask_the_newest_broker_too() {
         let bootstrap = start([("a", 5), ("a", 9)]);
         let brokers = crate::known_brokers::connect(&bootstrap, &Options::default()).unwrap();

@@ -66,7 +66,12 @@ pub fn client_for(parsed: &Parsed, list: &str) -> Result<Options, Failure> {
     client_options(
         parsed,
         &addresses(list),
-        Options { client_id, reuses_lookups: true, ..Default::default() },
+        Options {
+            client_id,
+            reuses_lookups: true,
+            one_cluster: Some(Default::default()),
+            ..Default::default()
+        },
     )
 }
 
