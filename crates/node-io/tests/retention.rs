@@ -54,20 +54,31 @@ fn directory(disk: &MemDisk) -> NodeDir {
 fn partly_failed_retention_reports_new_start() {
     let disk = MemDisk::new();
     let mut dir = directory(&disk);
-    disk.set_full(true);
+    disk.set_failing_syncs(true);
     let retained = apply_retention(&mut dir.log, &dir.snapshots, SMALL, NOW_MS, &[]);
-    assert!(retained.failure.is_some(), "the checkpoint of epochs cannot be written");
+    assert!(retained.failure.is_some(), "a removal cannot be synced");
     assert_eq!(dir.reader.log_start(), 4);
     let events = retained.into_events();
     assert!(matches!(events[..], [Event::LogStartMoved { start: 4 }]), "{events:?}");
 
-    disk.set_full(false);
+    disk.set_failing_syncs(false);
     let retained = apply_retention(&mut dir.log, &dir.snapshots, SMALL, NOW_MS, &[]);
     assert!(retained.failure.is_none());
     let events = retained.into_events();
     let [Event::SnapshotsDeleted { ids }] = &events[..] else { panic!("{events:?}") };
     assert!(ids.iter().any(|id| id.offset == 2), "{ids:?}");
     assert_eq!(recover(&dir).expect("all is well").raft.log.start, 4);
+}
+
+#[test]
+fn retention_finishes_on_a_full_disk() {
+    let disk = MemDisk::new();
+    let mut dir = directory(&disk);
+    disk.set_full(true);
+    let retained = apply_retention(&mut dir.log, &dir.snapshots, SMALL, NOW_MS, &[]);
+    assert!(retained.failure.is_none(), "{:?}", retained.failure);
+    assert_eq!(dir.reader.log_start(), 4);
+    assert_eq!(dir.snapshots.list().unwrap(), [OffsetAndEpoch { offset: 4, epoch: 4 }]);
 }
 
 #[test]

@@ -277,7 +277,7 @@ impl Mirror {
 
     /// Deletes everything older than the snapshot `keep`: log segments and snapshots that end before it.
     pub fn forget_below(&mut self, keep: OffsetAndEpoch) -> Result<usize, ShadowError> {
-        // Snapshots first: the log writes a small file, for which a full disk has no room before.
+        // Snapshots first: they make room for the log's checkpoint of epochs.
         let snapshots = self.snapshots.remove_below(keep.offset)?.len();
         Ok(snapshots + self.log.advance_start(keep.offset.min(self.reader.log_end()))?)
     }
