@@ -150,7 +150,7 @@ fn changes_survive_deletion_before_a_new_segment() {
     let server = node.start_with(&settings.map(str::to_owned));
     server.freeze();
     let gone = node.dir().with_file_name("gone");
-    fs::rename(node.dir(), gone).expect("moved");
+    fs::rename(node.dir(), &gone).and_then(|()| fs::remove_dir_all(gone)).expect("deleted");
     server.signal("CONT");
     let (_, output) = server.end();
     assert!(output.contains("has written them again"), "{output}");
@@ -298,4 +298,21 @@ fn replacement_names_a_link_to_a_lost_disk() {
         "--dry-run",
     ]);
     assert!(answer.err.contains("is a link to lost"), "{answer:?}");
+}
+
+/// With small segments, an append notices it first.
+#[test]
+fn renamed_directory_leaves_no_clone() {
+    let small = ["internal.metadata.log.segment.bytes=1", "metadata.max.idle.interval.ms=10"];
+    for settings in [&[][..], &small.map(str::to_owned)] {
+        let node = Node::standalone(1);
+        let (server, moved) = (node.start_with(settings), node.dir().with_file_name("moved"));
+        server.await_active();
+        fs::rename(node.dir(), &moved).expect("moved");
+        let (_, output) = server.end();
+        assert!(output.contains("still exists under another name"), "{output}");
+        assert!(!node.dir().exists(), "{output}");
+        fs::rename(moved, node.dir()).expect("moved back");
+        assert!(node.start().ready.contains("role leader"));
+    }
 }

@@ -198,7 +198,8 @@ impl FileLock {
         // Somebody may have deleted the lock file of a running process. Its lock on the directory remains.
         let directory = File::open(parent).at("open", parent)?;
         if let Err(TryLockError::WouldBlock) = directory.try_lock() {
-            let holder = format!("a process whose {} was deleted", path.display());
+            let holder =
+                format!("a process that is ending, or whose {} was deleted", path.display());
             return Err(StorageError::Locked { lock: parent.to_owned(), holder });
         }
         held.insert(path.clone());

@@ -83,6 +83,8 @@ pub struct LogWriter {
     newest_snapshot: Option<removed_files::OpenSnapshot>,
     /// `meta.properties` with its text, without which no start finds the log.
     meta_properties: Option<(PathBuf, String)>,
+    /// The same file, kept open to tell a move from a deletion.
+    identity: Option<Arc<dyn DiskFile>>,
     pub(crate) own_snapshots: OwnSnapshots,
     /// A lower limit for segments than the configured one, if the retention has found that the disk is small.
     pub(crate) segment_bytes_for_disk: u64,
@@ -127,6 +129,7 @@ impl LogWriter {
             shared: Arc::new(RwLock::new(shared)),
             newest_snapshot: None,
             meta_properties: None,
+            identity: None,
             own_snapshots: OwnSnapshots::default(),
             segment_bytes_for_disk: u64::MAX,
             poisoned: false,

@@ -9,6 +9,7 @@ use crate::segment::Segment;
 use crate::snapshot::{PartFile, Snapshots};
 use crate::snapshot_reader::SnapshotReader;
 use quorate_base::OffsetAndEpoch;
+use std::io::ErrorKind;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -58,7 +59,7 @@ impl LogWriter {
     ///
     /// | error | cause | afterwards |
     /// |---|---|---|
-    /// | [`StorageError::FilesRemoved`] | the last segment has lost its name, or another file has a segment's name | the files are written again unless their volume was unmounted, and the log is [`StorageError::Poisoned`] |
+    /// | [`StorageError::FilesRemoved`] | the last segment has lost its name, or another file has a segment's name | the files are written again unless their directory was moved or unmounted, and the log is [`StorageError::Poisoned`] |
     /// | [`StorageError::FileDamaged`] | a file was truncated or overwritten | only [`LogWriter::replace_damaged`] works |
     /// | [`StorageError::FileMissing`] | a deleted file could not be written again | the log works, and the next call tries again |
     pub fn check_in_place(&mut self) -> Result<Vec<PathBuf>, StorageError> {
@@ -87,7 +88,8 @@ impl LogWriter {
         let outcome = match self.write_again() {
             Err(error @ StorageError::FilesRemoved { .. }) => return error,
             Ok(saved) if saved.is_empty() => {
-                "This process still had the records open, and has written them again in the same place. Start it again"
+                "This process still had the records open, and has written them again in the same place. Start it again. \
+                 If you have moved the files, they are an old copy now: never start from them"
                     .to_owned()
             }
             Ok(saved) => format!(
@@ -105,6 +107,7 @@ impl LogWriter {
 
     /// Remembers the file that says whose log this is: `meta.properties`, or the manifest of a backup.
     pub fn remember_identity(&mut self, path: PathBuf) -> Result<(), StorageError> {
+        self.identity = self.disk.open_read(&path).ok();
         self.meta_properties = read_text(self.disk.as_ref(), &path)?.map(|text| (path, text));
         Ok(())
     }
@@ -216,32 +219,53 @@ impl LogWriter {
         Ok(self.disk.len(path).at("look at", path)?.is_some_and(|len| len > 0))
     }
 
-    /// A copy below the mount point would start as this voter, and the next mount would hide all that it has acknowledged.
-    fn check_still_mounted(&self) -> Result<(), StorageError> {
+    /// Whether the path leads to another file system than at the start, and to no log.
+    fn is_unmounted(&self) -> bool {
         let now = Volumes::of(self.disk.as_ref(), &self.dir);
-        let segments = crate::segments_in(self.disk.as_ref(), &self.dir).ok();
         // A link to another disk stays if that is unmounted. If the link was deleted, the log has to be written again.
         let siblings = self.dir.parent().and_then(|it| self.disk.list(it).ok()).unwrap_or_default();
         let has_entry = siblings.iter().any(|name| self.dir.ends_with(name));
         let has_changed =
             now.root != self.volumes.root || (has_entry && now.folder != self.volumes.folder);
         // Saved files keep another log from starting.
-        let has_no_log = segments.is_none_or(|it| it.is_empty());
-        let shared = read_lock(&self.shared);
-        if has_changed && has_no_log && last(&shared).file.has_any_name() {
-            let outcome = "The path leads to another file system now: a volume was unmounted, or mounted over it, or a link was changed. \
-                           The records are still on the former one. Undo that change, and start this process again. Do not format the directory";
-            return Err(StorageError::FilesRemoved {
-                file: last(&shared).path.clone(),
-                outcome: outcome.to_owned(),
-            });
-        }
-        Ok(())
+        let segments = crate::segments_in(self.disk.as_ref(), &self.dir).unwrap_or_default();
+        has_changed && segments.is_empty()
     }
 
-    /// Creates the log's directory and `meta.properties` again, if they are gone. Fails if their volume was unmounted.
+    /// Whether the log's folder is gone, and the file with its identity has another name.
+    fn is_moved(&self) -> bool {
+        let (Some(file), Some((path, _))) = (&self.identity, &self.meta_properties) else {
+            return false;
+        };
+        // NFS and FUSE give a deleted open file another name, but its folder stays.
+        let is_gone = self.disk.list(&self.dir).is_err_and(|it| it.kind() == ErrorKind::NotFound);
+        is_gone && !file.has_name(path) && file.has_any_name()
+    }
+
+    /// A copy would start as this voter. The return of the original would then hide all that the copy has acknowledged.
+    fn check_no_original_remains(&self) -> Result<(), StorageError> {
+        let outcome = if self.is_unmounted() {
+            "The path leads to another file system now: a volume was unmounted, or mounted over it, or a link was changed. \
+             The records are still on the former one. Undo that change, and start this process again. Do not format the directory"
+        } else if self.is_moved() {
+            "The whole directory still exists under another name, so nothing was written again. Move it back or configure its \
+             new path, and start this process again. Do not format the old path"
+        } else {
+            return Ok(());
+        };
+        let shared = read_lock(&self.shared);
+        if !last(&shared).file.has_any_name() {
+            return Ok(());
+        }
+        Err(StorageError::FilesRemoved {
+            file: last(&shared).path.clone(),
+            outcome: outcome.to_owned(),
+        })
+    }
+
+    /// Creates the log's directory and `meta.properties` again, if they are gone. Fails if they were moved or unmounted.
     pub fn put_back_directory(&self) -> Result<(), StorageError> {
-        self.check_still_mounted()?;
+        self.check_no_original_remains()?;
         self.disk.create_dir_all(&self.dir).at("create", &self.dir)?;
         self.put_back_meta_properties().map(drop)
     }
