@@ -79,7 +79,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     };
     let (mut looked, mut answered) = (None::<Instant>, Instant::now());
     let mut goal: Option<Offset> = None;
-    let mut outage = Outage::default();
+    let (mut outage, warning) = (Outage::default(), std::sync::Once::new());
     while !should_end() {
         watchdog.note_step();
         match backup.shadow.step(&mut backup.source, wall_ms()) {
@@ -101,6 +101,11 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
             goal = backup.shadow.mirror().high_watermark();
         }
         let caught_up = goal.is_some_and(|goal| backup.shadow.tip().end().offset >= goal);
+        if caught_up && backup.shadow.tip().image().awaits_copy() {
+            warning.call_once(|| eprintln!(
+                "WARNING: this backup has no topics, because the quorum has not copied them yet. Back up ZooKeeper"
+            ));
+        }
         if looked.is_none_or(|at| at.elapsed() >= LOOK_INTERVAL)
             || (parsed.has("once") && caught_up)
         {
@@ -112,11 +117,6 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
         }
     }
     let end = backup.shadow.tip().end();
-    if backup.shadow.tip().image().awaits_copy() {
-        eprintln!(
-            "WARNING: this backup has no topics, because the quorum has not copied them yet. Back up ZooKeeper"
-        );
-    }
     let is_complete = goal.is_some_and(|goal| end.offset >= goal);
     let why = match outage.why {
         Some(why) if outage.told.is_some() || !is_complete => why,

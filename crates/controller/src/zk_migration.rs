@@ -41,7 +41,7 @@ pub(crate) fn first_state(
 /// Before the copy, ZooKeeper's controller is in charge. Only nodes may come and go.
 pub(crate) fn must_wait_for_copy(image: &Image, request: &ControllerRequest) -> bool {
     use ControllerRequest as R;
-    image.zk_migration == Some(ZkMigration::BeforeCopy)
+    image.awaits_copy()
         && !matches!(
             request,
             R::BrokerRegistration(_)
@@ -114,7 +114,7 @@ pub(crate) fn without_flag(image: &Image, me: NodeId, voters: &[NodeId]) -> With
     if !with_flag.is_empty() {
         return WithoutFlag::HandOver(with_flag);
     }
-    if image.zk_migration == Some(ZkMigration::BeforeCopy) {
+    if image.awaits_copy() {
         return WithoutFlag::Stuck(format!(
             "this quorum waits for the metadata in ZooKeeper, but no controller has {FLAG}=true. Restart them with it"
         ));

@@ -70,9 +70,6 @@ pub fn health(observed: &ObservedQuorum, reports: &Reports) -> Health {
     health.compare_voter_lists(observed);
     let ready = || known.values().find(|it| it.report.not_ready.is_none());
     match known.get(&observed.leader_id).or_else(ready) {
-        Some(current) if current.report.awaits_copy => health
-            .unknown
-            .push(format!("brokers and partitions: {}", crate::zookeeper::notices::NOT_COPIED)),
         Some(current) => health.check_partitions(&current.report),
         None => health
             .unknown
@@ -201,6 +198,11 @@ impl Health {
             self.problems.push(format!(
                 "Brokers are fenced: {ids}. Start them, or unregister those that are permanently gone"
             ));
+        }
+        if report.awaits_copy {
+            let why = crate::zookeeper::notices::NOT_COPIED;
+            self.unknown.push(format!("brokers and partitions: {why}"));
+            return;
         }
         self.facts.push((
             "size",

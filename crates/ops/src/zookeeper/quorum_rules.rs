@@ -115,7 +115,7 @@ pub(super) fn quorum_that_never_migrates(it: &Observation<'_>, findings: &mut Fi
 
 /// The copy starts when all brokers have registered.
 pub(super) fn unregistered_brokers(it: &Observation<'_>, findings: &mut Findings) {
-    let is_waiting = |image: &&Image| image.zk_migration == Some(ZkMigration::BeforeCopy);
+    let is_waiting = |image: &&Image| image.awaits_copy();
     let Some(image) = it.image().filter(is_waiting) else { return };
     // Restarting these brokers is the next step.
     let without_flag = it.brokers_without_flag();

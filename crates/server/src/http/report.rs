@@ -63,7 +63,7 @@ impl HttpState {
                 && !telemetry.is_broker_settled.load(std::sync::atomic::Ordering::Relaxed),
             is_stopping: telemetry.is_stopping(),
             is_migrating: image.is_migrating(),
-awaits_copy: image.awaits_copy(),
+            awaits_copy: image.awaits_copy(),
             migration_problem: migration.problem(now.time).or_else(|| {
                 is_unserved.then(|| format!("brokers in ZooKeeper mode get no updates, because the leader lacks {}=true", quorate_config::ZK_MIGRATION_FLAG))
             }),
@@ -73,7 +73,7 @@ awaits_copy: image.awaits_copy(),
             not_renewed: risks.zip(view.as_deref()).and_then(|(it, view)| it.not_renewed(view)),
             unusable_file: of_metadata.or(of_login),
             unwritable: self.unwritable(view.as_deref(), now),
-ignored_acls: risks.map_or(0, |it| it.ignored_acls(&image)),
+            ignored_acls: risks.map_or(0, |it| it.ignored_acls(&image)),
             refusals: telemetry.audit.refusals(),
             shared_settings: risks.map(|it| it.shared_settings.clone()).unwrap_or_default(),
         }
