@@ -45,9 +45,16 @@ fn dynamic_settings_can_be_taken_back(test: &mut OperatedCluster, end: usize) ->
     let dynamic =
         dynamic.filter(|it| !it.name.starts_with("sasl.") && !it.name.starts_with("ssl."));
     let extreme = |it: &Setting| Some((it.name.to_owned(), extremes(it)?[end].take()));
-    let config = Map::from_iter(dynamic.filter_map(extreme));
+    let mut config = Map::from_iter(dynamic.filter_map(extreme));
     let undone = Map::from_iter(config.keys().map(|it| (it.clone(), before[it].clone())));
     configure(test, json!(config))?;
+    if config["max.connections"] == "0" {
+        test.await_condition(Kind::Kafka, "my", "would be locked out")?;
+        // These are the lowest values that the operator accepts.
+        config["max.connections"] = json!("16");
+        config["max.connections.per.ip"] = json!("4");
+        configure(test, json!(config))?;
+    }
     // A plan writes the status before the settings. So the second status shows that the first plan has tried them all.
     configure(test, json!({ "log.retention.ms": 1_000_000 }))?;
     let log = quorate_kube_tests::log_of(&test.operator);

@@ -17,8 +17,17 @@ fn create_kafka(objects: &Objects, cluster: &str, annotations: Value) -> TestRes
 
 /// Creates a pool with one node that has both roles.
 fn create_pool(objects: &Objects, cluster: &str, pool: &str) -> TestResult<()> {
+    create_pool_with(objects, cluster, pool, &["broker", "controller"])
+}
+
+fn create_pool_with(
+    objects: &Objects,
+    cluster: &str,
+    pool: &str,
+    roles: &[&str],
+) -> TestResult<()> {
     let storage = json!({ "type": "persistent-claim", "size": "1Gi" });
-    let spec = json!({ "replicas": 1, "roles": ["broker", "controller"], "storage": storage });
+    let spec = json!({ "replicas": 1, "roles": roles, "storage": storage });
     objects.apply(Kind::KafkaNodePool, labelled(pool, cluster, spec))
 }
 
@@ -64,11 +73,15 @@ fn cluster_id_in_the_status_gets_no_new_quorum(test: &LoneOperator) -> TestResul
     create_kafka(objects, "a", json!({ PAUSE: "true" }))?;
     test.await_condition(Kind::Kafka, "a", "Paused")?;
     objects.merge_status(Kind::Kafka, "a", json!({ "clusterId": OLD_ID }))?;
-    create_pool(objects, "a", "a")?;
+    // An empty node with both roles gets no pod without a quorum.
+    create_pool_with(objects, "a", "a", &["controller"])?;
+    create_pool(objects, "a", "both")?;
     objects.annotate(Kind::Kafka, "a", PAUSE, None)?;
     let pod = next_pod(test, "a-a-0", &Value::Null)?;
     ensure!(has_old_id(&pod) && !begins_quorum(objects, "a")?, "a new quorum gets the old id");
-    test.await_condition(Kind::Kafka, "a", "For an empty cluster, delete")
+    test.await_condition(Kind::Kafka, "a", "For an empty cluster, delete")?;
+    ensure!(objects.has_pod("a-both-1").is_err(), "an empty broker has a pod");
+    Ok(())
 }
 
 /// The earlier cluster had `deleteClaim`, and the new one is created at once.
