@@ -2,7 +2,7 @@
 
 use crate::clients::FETCH_BYTES;
 use crate::{ApiProxy, Clients, Kind, Objects, OperatedCluster, start_operator};
-use quorate_interop::{Failure, TestResult, ensure};
+use quorate_interop::{Failure, Signal, TestResult, ensure};
 use serde_json::{Value, json};
 
 /// The balancer's pod.
@@ -131,6 +131,12 @@ impl OperatedCluster {
         meanwhile(&self.objects)?;
         self.operator = start_operator(&self.server, "operator")?;
         Ok(())
+    }
+
+    /// Sends a signal to a pod's process. The pod stays ready.
+    pub fn signal(&mut self, pod: &str, signal: Signal) -> TestResult<()> {
+        let process = self.kubelet.runner.process(pod);
+        process.ok_or_else(|| Failure(format!("{pod} has no process")))?.signal(signal)
     }
 
     /// `kill -9` of a pod's process. It starts again after [`Kubelet::resume`](crate::Kubelet::resume).

@@ -2,7 +2,7 @@
 
 use quorate_config::table::nodes;
 use quorate_config::{ConfigType, Limit, Listing, Setting};
-use quorate_interop::{TestResult, WorkDir, ensure};
+use quorate_interop::{Signal, TestResult, WorkDir, ensure};
 use quorate_kube_tests::{Kind, OperatedCluster, labelled};
 use serde_json::{Map, Value, json};
 
@@ -75,8 +75,13 @@ fn dynamic_settings_can_be_taken_back(test: &mut OperatedCluster, end: usize) ->
 fn setting_in_the_file_can_be_taken_back(test: &mut OperatedCluster) -> TestResult<()> {
     let limit = |value: Value| json!({ "socket.request.max.bytes": value });
     configure(test, limit(json!(1)))?;
-    test.await_condition(Kind::Kafka, "my", "take that back and delete their pods")?;
+    test.await_condition(Kind::Kafka, "my", "use at least 1024")?;
     configure(test, limit(Value::Null))?;
+    // The operator refuses that value. To the operator, a frozen controller looks like one with such a setting.
+    test.signal(CONTROLLER, Signal::STOP)?;
+    let advised = test.await_condition(Kind::Kafka, "my", "take that back and delete their pods");
+    test.signal(CONTROLLER, Signal::CONT)?;
+    advised?;
     test.objects.delete(Kind::Pod, CONTROLLER)?;
     test.await_ready().map(drop)
 }

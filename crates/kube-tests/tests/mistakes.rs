@@ -1,7 +1,7 @@
 //! What an administrator does to a small cluster that runs: it outgrows its only controller, gets ACLs, and a setting that kills it.
 //! Another one has a frozen voter, gets its controllers' ids back in another pool, and loses that pool and all Secrets.
 
-use quorate_interop::{Failure, Signal, TestResult, WorkDir, ensure};
+use quorate_interop::{Signal, TestResult, WorkDir, ensure};
 use quorate_kube_tests::{Clients, Kind, OperatedCluster, labelled, small_moves};
 use serde_json::json;
 
@@ -82,16 +82,11 @@ fn small_cluster_survives_growth_and_mistakes() -> TestResult<()> {
     Ok(())
 }
 
-fn signal(test: &mut OperatedCluster, pod: &str, signal: Signal) -> TestResult<()> {
-    let process = test.kubelet.runner.process(pod);
-    process.ok_or_else(|| Failure(format!("{pod} has no process")))?.signal(signal)
-}
-
 /// Its port stays open, so its pod stays ready.
 fn frozen_voter_is_named(test: &mut OperatedCluster) -> TestResult<()> {
-    signal(test, "my-controllers-4", Signal::STOP)?;
+    test.signal("my-controllers-4", Signal::STOP)?;
     let named = test.await_condition(Kind::Kafka, "my", "Controllers [4] are down");
-    signal(test, "my-controllers-4", Signal::CONT)?;
+    test.signal("my-controllers-4", Signal::CONT)?;
     named.and_then(|_| test.await_ready()).map(drop)
 }
 
