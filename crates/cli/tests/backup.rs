@@ -489,3 +489,17 @@ fn backup_continues_after_an_election_before_the_first_snapshot() {
         assert_eq!((answer.exit_code == 0, size(&to) > before), (is_own, is_own), "{answer:?}");
     }
 }
+
+#[test]
+fn damaged_backup_gets_no_advice_for_voters() {
+    let (node, server) = lone_quorum(1);
+    let (to, address) = (node.dir().with_file_name("backup"), server.await_active());
+    backup(&address, &to).assert_out(0, "everything committed");
+    let segment = to.join(METADATA_DIR).join(quorate_storage::segment_file_name(0));
+    let mut bytes = fs::read(&segment).unwrap();
+    bytes[70] ^= 1;
+    fs::write(segment, bytes).unwrap();
+    let answer = backup(&address, &to);
+    answer.assert_err(3, "begin a new backup");
+    assert!(!answer.err.contains("voters"), "{answer:?}");
+}

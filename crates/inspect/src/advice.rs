@@ -61,7 +61,8 @@ impl Kind {
             Kind::Backup { cluster_id } => (Note, "backup",
                 format!("this is a backup of cluster {cluster_id}"),
                 "`quorate backup` or `quorate shadow` wrote it. It has no meta.properties, so that no node starts on it",
-                "nothing; to create a quorum from it, use `quorate restore`"),
+                "nothing; to create a quorum from it, use `quorate restore`. Advice for voters does not apply: if it is damaged, keep it for \
+                 `quorate restore`, and begin a new backup in another directory"),
             Kind::BackupWithProperties => (Problem, "backup-with-properties",
                 "there is a meta.properties in a backup".into(),
                 "a node could start on the backup, vote with an old log, and change the backup",

@@ -79,16 +79,30 @@ pub(crate) fn check_own_snapshot(
 
 /// Opening a log that ends before its newest snapshot would give up the whole history.
 fn check_reaches(dir: &Path, id: OffsetAndEpoch) -> Result<(), ShadowError> {
-    let Ok((_, true)) =
-        crate::backup_damage::read(Arc::default(), &dir.join(METADATA_DIR), Some(id))
-    else {
-        return Ok(());
-    };
+    match crate::backup_damage::read(Arc::default(), &dir.join(METADATA_DIR), Some(id)) {
+        Ok((_, true)) => {
+            Err(damaged_backup(dir, &format!("its log ends before its snapshot at {id}")))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn damaged_backup(dir: &Path, damage: &str) -> ShadowError {
     let why = format!(
-        "its log ends before its snapshot at {id}. If it was copied, copy it again. Otherwise keep it for `quorate restore`, and \
-         begin a new backup in another directory"
+        "{damage}. If it was copied, copy it again. Otherwise keep it for `quorate restore`, and begin a new backup in another directory"
     );
-    Err(ShadowError::NotAMirror { dir: dir.to_owned(), why })
+    ShadowError::NotAMirror { dir: dir.to_owned(), why }
+}
+
+/// The errors of the log have advice for a voter.
+fn with_advice_for_backup(dir: &Path, error: StorageError) -> ShadowError {
+    match error {
+        StorageError::Corrupt { file, position, why } => {
+            damaged_backup(dir, &format!("{} is corrupt at byte {position}: {why}", file.display()))
+        }
+        StorageError::Inconsistent { why, .. } => damaged_backup(dir, &why),
+        other => other.into(),
+    }
 }
 
 /// A directory with a copy that follows a quorum.
@@ -138,16 +152,20 @@ impl Mirror {
             check_reaches(dir, id)?;
         }
         // A lost end is fetched again, even below the mark. Only the mark shows that a hole comes from a power cut.
-        let (mut log, _) = match open_log(&disk, &metadata, LOG, newest, None) {
+        let opened = match open_log(&disk, &metadata, LOG, newest, None) {
             Err(StorageError::Corrupt { .. }) => {
-                open_log(&disk, &metadata, LOG, newest, mark.as_ref())?
+                open_log(&disk, &metadata, LOG, newest, mark.as_ref())
             }
             Err(error) if error.is_disk_full() => {
                 // The log writes this file again from its batches, and needs the room of the old one for that.
                 let _ = disk.remove(&metadata.join(EPOCH_CHECKPOINT));
                 remove_leftovers(disk.as_ref(), &metadata)?;
-                open_log(&disk, &metadata, LOG, newest, None)?
+                open_log(&disk, &metadata, LOG, newest, None)
             }
+            opened => opened,
+        };
+        let (mut log, _) = match opened {
+            Err(error) if purpose == BACKUP => return Err(with_advice_for_backup(dir, error)),
             opened => opened?,
         };
         log.remember_identity(dir.join(COPY_MANIFEST))?;
