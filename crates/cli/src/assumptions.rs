@@ -6,12 +6,14 @@ use crate::shadow::arguments::{Bootstrap, rules};
 use quorate_client::{Brokers, Options, Quorum};
 use quorate_controller::ControllerConfig;
 use quorate_metadata::{ConfigResource, Image};
+use quorate_ops::ObservedQuorum;
 use quorate_storage::read_properties;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
 const MIN_ISR: &str = "min.insync.replicas";
+const UNCLEAN: &str = "unclean.leader.election.enable";
 const NAME_A_BROKER: &str = "The brokers' files may have another one: pass such a file with --config, or name a broker with --bootstrap";
 /// How long a broker may take to accept a connection, and to respond.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -52,6 +54,8 @@ pub struct Assumptions {
     is_given: bool,
     /// True if that file belongs to a node without a broker.
     is_of_controller: bool,
+    /// True if that file belongs to a node with a controller, and so has the rules for elections.
+    has_elections: bool,
 }
 
 impl Assumptions {
@@ -62,6 +66,7 @@ impl Assumptions {
                 config: ControllerConfig::default(),
                 is_given: false,
                 is_of_controller: false,
+                has_elections: false,
             });
         };
         let properties = read_properties(Path::new(file))?;
@@ -69,7 +74,12 @@ impl Assumptions {
         let is_given = value(MIN_ISR).is_some();
         let is_of_controller = value("process.roles") == Some("controller");
         if value("process.roles") != Some("broker") {
-            return Ok(Assumptions { config: rules(Some(file))?, is_given, is_of_controller });
+            return Ok(Assumptions {
+                config: rules(Some(file))?,
+                is_given,
+                is_of_controller,
+                has_elections: true,
+            });
         }
         // The controller holds the elections, so nothing else in a broker's file counts.
         let mut config = ControllerConfig::default();
@@ -79,7 +89,7 @@ impl Assumptions {
                 Failure::usage(format!("{file}: {MIN_ISR}={text} is not a number from 1"))
             })?;
         }
-        Ok(Assumptions { config, is_given, is_of_controller })
+        Ok(Assumptions { config, is_given, is_of_controller, has_elections: false })
     }
 
     fn is_given_for_brokers(&self) -> bool {
@@ -93,7 +103,7 @@ impl Assumptions {
         brokers: &NamedBrokers,
         of_controllers: impl FnOnce() -> Option<i32>,
     ) -> Option<String> {
-        if self.is_given_for_brokers() || !needs_default(image) {
+        if self.is_given_for_brokers() || !needs_default(image, MIN_ISR) {
             return None;
         }
         // A broker refuses acks=all by the value in its own file.
@@ -106,6 +116,24 @@ impl Assumptions {
                 "this assumes {MIN_ISR}={least} for topics without their own value. {NAME_A_BROKER}"
             )
         })
+    }
+
+    /// Takes the leader's rule for unclean elections, unless the file has the rules. Returns a sentence if it stays uncertain.
+    pub fn complete_elections<'a>(
+        &mut self,
+        image: &Image,
+        quorum: impl FnOnce() -> Option<&'a ObservedQuorum>,
+    ) -> Option<String> {
+        if self.has_elections || !needs_default(image, UNCLEAN) {
+            return None;
+        }
+        let Some(value) = quorum().and_then(|it| it.info(it.leader_id)?.setting(UNCLEAN)) else {
+            return Some(format!(
+                "this assumes {UNCLEAN}=false for topics without their own value. To be sure, pass a controller's file with --config"
+            ));
+        };
+        self.config.settings.unclean_leader_election = value.trim().eq_ignore_ascii_case("true");
+        None
     }
 
     /// Eligible leader replicas give all brokers the value of the cluster, or else that of the leader (KIP-966). Fails if that
@@ -145,9 +173,9 @@ impl Assumptions {
     }
 }
 
-/// Whether some topic takes `min.insync.replicas` from a node's file.
-fn needs_default(image: &Image) -> bool {
-    let lacks = |resource| image.configs.value(&resource, MIN_ISR).is_none();
+/// Whether some topic takes this setting from a node's file.
+fn needs_default(image: &Image, name: &str) -> bool {
+    let lacks = |resource| image.configs.value(&resource, name).is_none();
     lacks(ConfigResource::default_broker())
         && image.topics.iter_by_id().any(|it| lacks(ConfigResource::topic(it.name.clone())))
 }
@@ -157,7 +185,12 @@ fn needs_default(image: &Image) -> bool {
 fn file_of_a_controller_says_nothing_about_brokers() {
     let note = |is_of_controller| {
         let config = ControllerConfig::default();
-        let assumed = Assumptions { config, is_given: true, is_of_controller };
+        let assumed = Assumptions {
+            config,
+            is_given: true,
+            is_of_controller,
+            has_elections: is_of_controller,
+        };
         assumed.check_one_value(&Image::default(), &NamedBrokers::default(), Some(1)).unwrap()
     };
     assert_eq!(note(false), None);

@@ -91,6 +91,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
         notes.extend(assumed.complete(&state.image, &state.brokers, || {
             state.quorum.as_ref().and_then(brokers_min_insync_replicas)
         }));
+        notes.extend(assumed.complete_elections(&state.image, || state.quorum.as_ref()));
         notes.extend(state.doubts());
     }
     let config = assumed.config.clone();

@@ -121,3 +121,19 @@ fn min_insync_replicas_of_the_leader_is_used_and_named() {
     answer.assert_out(0, "below min.insync.replicas");
     answer.assert_err(0, "note: this assumes min.insync.replicas=2");
 }
+
+#[test]
+fn unclean_elections_of_the_leaders_file_count() {
+    let leader = crate::support::running::alone(&[
+        "broker.session.timeout.ms=600000",
+        "unclean.leader.election.enable=true",
+    ]);
+    let (mut first, _second) = (leader.broker(11, 1), register(&leader.address, 12));
+    leader.create("orders", &[11, 12]);
+    first.want_fence().unwrap();
+    let answer = quorate(&["explain", "-b", &leader.address, "orders-0"]);
+    answer.assert_out(0, "unclean.leader.election.enable is true");
+    let (node, _) = leader.stop();
+    let answer = quorate(&["explain", "--dir", node.dir().to_str().unwrap(), "orders-0"]);
+    answer.assert_err(0, "this assumes unclean.leader.election.enable=false");
+}

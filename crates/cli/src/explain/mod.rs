@@ -14,7 +14,9 @@ use quorate_client::LiveOptions;
 use quorate_controller::explain::{Explanation, Scope, explain};
 use quorate_controller::{PartitionProblem, RequiredInSync};
 use quorate_metadata::Str;
+use quorate_ops::stop_node::brokers_min_insync_replicas;
 use source::{LoadedHistory, Source};
+use std::cell::LazyCell;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -109,7 +111,14 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     let told = source.read(question.scope())?;
     quorate_ops::zookeeper::notices::check_copied(told.chronicle.image())
         .map_err(Failure::failed)?;
-    let note = assumed.complete(told.chronicle.image(), &brokers, || source.min_insync_replicas());
+    let (image, quorum) = (told.chronicle.image(), LazyCell::new(|| source.observe()));
+    let note =
+        assumed.complete(image, &brokers, || quorum.as_ref().and_then(brokers_min_insync_replicas));
+    if image.topics.count_without_leader() > 0
+        && let Some(note) = assumed.complete_elections(image, || quorum.as_ref())
+    {
+        eprintln!("note: {note}");
+    }
     let all = explanations(&told, &assumed.config, &question)?;
     // The value matters only where replicas are missing.
     let note = note

@@ -36,14 +36,12 @@ pub struct LoadedHistory {
 }
 
 impl Source {
-    /// The value in the controllers' files. `None` without a running quorum, or if this user may not see it.
-    pub fn min_insync_replicas(&self) -> Option<i32> {
+    /// The controllers with their settings. `None` without a running quorum, or if this user may not see it.
+    pub fn observe(&self) -> Option<quorate_ops::ObservedQuorum> {
         let live = self.live.as_ref()?;
         let quorum =
             quorate_client::Quorum::new(live.bootstrap.clone(), live.client.clone(), self.timeout);
-        quorate_ops::stop_node::brokers_min_insync_replicas(
-            &crate::quorum::observe::observe(&quorum).ok()?,
-        )
+        crate::quorum::observe::observe(&quorum).ok()
     }
 
     /// Reads everything there is.
