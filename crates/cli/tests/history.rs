@@ -363,3 +363,19 @@ fn diff_prints_no_control_characters() {
         assert!(!shown.contains('\u{1b}') && !shown.contains("\nforged"), "{shown}");
     }
 }
+
+#[test]
+fn filter_names_the_changes_that_it_cannot_judge() {
+    let leader = alone(&["quorate.audit.enable=false"]);
+    let _broker = leader.broker(11, 1);
+    leader.create("orders", &[11]);
+    let (node, _) = leader.stop();
+    let dir = node.dir().display().to_string();
+    for [option, value] in [["--api", "CreateTopics"], ["--principal", "ANONYMOUS"]] {
+        let answer = quorate(&["history", option, value, "--topic", "orders", &dir]);
+        answer.assert_err(0, "1 change(s) have no known request");
+        assert!(!answer.err.contains("reaches back"), "{answer:?}");
+        quorate(&["history", option, value, "--topic", "other", &dir])
+            .assert_err(0, "reaches back");
+    }
+}

@@ -19,7 +19,7 @@ use quorate_client::{LiveImage, LiveOptions, Options, Progress, Quorum, controll
 use quorate_config::address::parse_host_port;
 use quorate_inspect::history::read_directory;
 use quorate_metadata::{LogEvent, LogEventKind};
-use quorate_ops::history::{Entry, Filter, REQUESTED, in_order, may_hide_topics};
+use quorate_ops::history::{Entry, Filter, in_order, may_hide_topics};
 use quorate_protocol::ApiKey;
 use quorate_server::audit::line;
 pub use sources::furthest;
@@ -273,6 +273,8 @@ struct History<'a> {
     has_printed: bool,
     /// The newest lines that may be about the wanted topic without naming it, and how many there are.
     doubtful: (VecDeque<Entry>, usize),
+    /// The number of changes that the filter has left out only because their audit line is missing.
+    unjudged: usize,
 }
 
 impl<'a> History<'a> {
@@ -285,6 +287,7 @@ impl<'a> History<'a> {
             epoch_ends: BTreeMap::new(),
             has_printed: false,
             doubtful: Default::default(),
+            unjudged: 0,
         }
     }
 
@@ -314,6 +317,7 @@ impl<'a> History<'a> {
 
     fn keep(&mut self, entry: Entry) {
         self.note_doubt(&entry);
+        self.unjudged += usize::from(self.request.filter.cannot_judge(&entry));
         // The filter cannot be applied until the requester is known.
         let kept =
             if self.is_waiting(&entry) { Some(entry) } else { self.request.filter.apply(entry) };
@@ -374,7 +378,7 @@ impl<'a> History<'a> {
         let printed = std::mem::replace(&mut self.entries, rest);
         let entries = in_order(printed.into_iter().filter_map(|(it, _)| filter.apply(it)));
         if entries.is_empty() && !self.request.follow {
-            let all = if self.began.is_none() {
+            let all = if self.began.is_none() && self.unjudged == 0 {
                 "; the log reaches back to the cluster's first record"
             } else {
                 ""
@@ -382,13 +386,13 @@ impl<'a> History<'a> {
             eprintln!("nothing matches{all}");
         }
         let from = self.request.last.map_or(0, |last| entries.len().saturating_sub(last));
-        let lacks_user = |it: &&Entry| {
-            it.asked.is_none() && it.changes.iter().any(|it| REQUESTED.contains(&it.kind))
-        };
-        if let count @ 1.. = entries[from..].iter().filter(lacks_user).count() {
+        let why = "the cluster made them itself, one of Kafka's controllers led, or the audit log of that time is missing";
+        if let count @ 1.. = entries[from..].iter().filter(|it| it.lacks_user()).count() {
+            eprintln!("{count} change(s) have no user: {why}");
+        }
+        if let count @ 1.. = self.unjudged {
             eprintln!(
-                "{count} change(s) have no user: the cluster made them itself, one of Kafka's controllers led, or the audit log \
-                 of that time is missing"
+                "{count} change(s) have no known request, and may match too: {why}. Leave out --api and --principal to see them"
             );
         }
         print(&entries[from..], self.request.json)

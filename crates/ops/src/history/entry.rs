@@ -79,6 +79,15 @@ pub struct Filter {
 }
 
 impl Filter {
+    /// Whether only a missing audit line could tell if this entry matches.
+    pub fn cannot_judge(&self, entry: &Entry) -> bool {
+        (self.principal.is_some() || self.api.is_some())
+            && entry.lacks_user()
+            && Filter { principal: None, api: None, ..self.clone() }
+                .apply(entry.clone())
+                .is_some_and(|it| it.lacks_user())
+    }
+
     /// The entry after filtering, or `None` if it is empty.
     pub fn apply(&self, mut entry: Entry) -> Option<Entry> {
         let too_early = self.since_ms.is_some_and(|since| entry.time_ms < since);
@@ -191,6 +200,11 @@ pub fn in_order(entries: impl Iterator<Item = Entry>) -> Vec<Entry> {
 }
 
 impl Entry {
+    /// Whether it has a change that users can request, and no audit line.
+    pub fn lacks_user(&self) -> bool {
+        self.asked.is_none() && self.changes.iter().any(|it| REQUESTED.contains(&it.kind))
+    }
+
     /// A request whose changes are unknown, or that has none.
     pub(super) fn of_line(records: Option<(Offset, Offset, Epoch)>, line: Line) -> Entry {
         Entry {
