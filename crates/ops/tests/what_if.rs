@@ -267,3 +267,13 @@ fn partition_without_a_leader_stands_against_a_decommissioning() {
         assert_eq!((plan.only_in_sync_there.len(), plan.is_possible()), (only_there, false));
     }
 }
+
+#[test]
+fn moved_partition_leaves_an_unregistered_broker() {
+    let mut world = World::new();
+    world.topic("t", "1", &[&[1, 9].map(NodeId), &[2, 9].map(NodeId)]);
+    let plan = decommission(&world.0, "1").expect("asked well");
+    let [moved] = &plan.moves[..] else { panic!("{plan:?}") };
+    assert!(moved.to.len() == 2 && moved.to.iter().all(|it| (2..=5).contains(&it.0)), "{plan:?}");
+    assert!(!decommission(&world.0, "1,2,3,4").expect("asked well").is_possible());
+}

@@ -89,12 +89,13 @@ pub fn brokers_named(image: &Image, what: &str) -> Result<Vec<NodeId>, InvalidQu
 pub fn decommission(image: &Image, what: &str) -> Result<Decommission, InvalidQuestion> {
     let brokers = brokers_named(image, what)?;
     check_registered(image, &brokers)?;
-    let staying: Vec<Broker<'_>> = usable_brokers(image)
-        .into_iter()
-        .filter(|it| !brokers.contains(&it.id) && !it.is_fenced)
-        .collect();
+    let mut staying = usable_brokers(image);
+    staying.retain(|it| !brokers.contains(&it.id));
+    let allowed = staying.iter().map(|it| it.id).collect();
+    staying.retain(|it| !it.is_fenced);
     let mut plan = Plan {
         image,
+        allowed,
         load: staying.iter().map(|it| (it.id, image.topics.count_on_broker(it.id))).collect(),
         staying,
         result: Decommission { brokers: brokers.clone(), ..Decommission::default() },
@@ -113,6 +114,8 @@ pub fn decommission(image: &Image, what: &str) -> Result<Decommission, InvalidQu
 
 struct Plan<'a> {
     image: &'a Image,
+    /// The brokers that may keep a replica of a moved partition. Kafka refuses unregistered and cordoned ones.
+    allowed: BTreeSet<NodeId>,
     staying: Vec<Broker<'a>>,
     load: BTreeMap<NodeId, usize>,
     result: Decommission,
@@ -140,7 +143,7 @@ impl<'a> Plan<'a> {
             .collect();
         let mut to = wanted.clone();
         for position in 0..to.len() {
-            if !self.result.brokers.contains(&to[position]) {
+            if self.allowed.contains(&to[position]) {
                 continue;
             }
             let Some(chosen) = self.choose(&to) else {
@@ -167,7 +170,7 @@ impl<'a> Plan<'a> {
 
     fn choose(&self, replicas: &[NodeId]) -> Option<NodeId> {
         let staying: Vec<NodeId> =
-            replicas.iter().copied().filter(|it| !self.result.brokers.contains(it)).collect();
+            replicas.iter().copied().filter(|it| self.allowed.contains(it)).collect();
         let free = self.staying.iter().filter(|it| !replicas.contains(&it.id));
         let load = |id: NodeId| self.load.get(&id).copied().unwrap_or(0);
         quorate_placement::replace(free, &self.racks(&staying), load)
