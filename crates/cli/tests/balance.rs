@@ -223,3 +223,28 @@ fn run_prints_the_notes_of_a_remote_plan() {
     quorate(&["balance", "run", "--url", &url])
         .assert_out(0, "a-0 stays.\nThe plan was adapted.\ncompleted");
 }
+
+/// Nobody listens on these ports, so the error shows where the request went.
+#[test]
+fn request_goes_to_the_named_cluster() {
+    let home = tempfile::tempdir().unwrap();
+    fs::create_dir(home.path().join("quorate")).unwrap();
+    fs::write(home.path().join("quorate/test.properties"), "bootstrap.servers=127.0.0.1:1")
+        .unwrap();
+    let (cluster, balancer) = (("QUORATE_CLUSTER", "test"), ("QUORATE_BALANCER", "127.0.0.1:2"));
+    for (variables, line, exit_code, text) in [
+        (&[balancer][..], "run --cluster test", 1, "127.0.0.1:1"),
+        (&[], "plan --cluster test", 1, "127.0.0.1:1"),
+        (&[cluster], "stop", 1, "127.0.0.1:1"),
+        (&[("QUORATE_BOOTSTRAP", "127.0.0.1:1")], "status", 1, "127.0.0.1:1"),
+        (&[balancer], "status", 1, "127.0.0.1:2"),
+        (&[cluster], "status --url 127.0.0.1:2", 1, "127.0.0.1:2"),
+        (&[cluster, balancer], "stop", 2, "Say which is meant"),
+        (&[], "stop --cluster test --url 127.0.0.1:2", 2, "--cluster has no effect"),
+    ] {
+        let mut command = support::binary();
+        command.env("XDG_CONFIG_HOME", home.path()).envs(variables.iter().copied());
+        support::answer_of(command.arg("balance").args(line.split(' ')))
+            .assert_err(exit_code, text);
+    }
+}

@@ -14,6 +14,7 @@ pub use direct::{Direct, call};
 
 use crate::args::{Parsed, command_config, flag, option, repeated, words};
 use crate::failure::Failure;
+use crate::shadow::arguments::Bootstrap;
 use clap::{Arg, Command};
 use quorate_balancer::{Cluster, Exclusions, Settings, plan};
 use std::path::Path;
@@ -141,7 +142,7 @@ fn balancer() -> [Arg; 5] {
         option(
             "url",
             "URL",
-            "The balancer's REST API [default: $QUORATE_BALANCER, or http://localhost:9090]",
+            "The balancer's REST API [default, if no cluster is named: $QUORATE_BALANCER, or http://localhost:9090]",
         ),
         option("user-file", "FILE", "A file with NAME:PASSWORD, if the balancer wants a login"),
     ]
@@ -194,9 +195,33 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     }
 }
 
+/// The brokers of `--bootstrap-server`, or else those of the named cluster or the session.
+fn named_brokers(parsed: &Parsed) -> Result<Option<String>, Failure> {
+    match parsed.value("bootstrap-server") {
+        Some(list) => Ok(Some(list.to_owned())),
+        None => Ok(Bootstrap::of_session(parsed)?.map(|it| it.addresses.join(","))),
+    }
+}
+
+/// The brokers that get a request, or `None` for the REST API. Fails if two clusters may be meant.
+fn target(parsed: &Parsed) -> Result<Option<String>, Failure> {
+    if parsed.has("url") {
+        parsed.refuse(&["cluster", "bootstrap-server"], "with --url")?;
+        return Ok(None);
+    }
+    let Some(brokers) = named_brokers(parsed)? else { return Ok(None) };
+    let is_given = parsed.has("bootstrap-server") || parsed.has("cluster");
+    if let Some(url) = remote::url_of_session().filter(|_| !is_given) {
+        return Err(Failure::usage(format!(
+            "the environment names both {brokers} and the balancer {url}. Say which is meant, with --cluster, --bootstrap-server or --url"
+        )));
+    }
+    Ok(Some(brokers))
+}
+
 /// Goes through Kafka if brokers are named, and through the REST API otherwise.
 fn operate(word: &str, parsed: &Parsed) -> Result<(), Failure> {
-    let direct = parsed.value("bootstrap-server").map(|it| direct::Direct::new(parsed, it));
+    let direct = target(parsed)?.map(|it| direct::Direct::new(parsed, &it));
     let direct = direct.transpose()?;
     let remote = || remote::Remote::new(parsed);
     match (word, direct) {
@@ -211,14 +236,16 @@ fn operate(word: &str, parsed: &Parsed) -> Result<(), Failure> {
 
 /// From a file, or from running brokers.
 fn read_cluster(parsed: &Parsed, wanted: Option<&mut wanted::Wanted>) -> Result<Cluster, Failure> {
-    match (parsed.value("file"), parsed.value("bootstrap-server")) {
-        (Some(file), None) => input::read_cluster(Path::new(file)),
-        (None, Some(brokers)) => {
-            let (cluster, confidence) = live::read_cluster(parsed, brokers, wanted)?;
+    let usage = || Failure::usage("expected either --bootstrap-server or --file");
+    match parsed.value("file") {
+        Some(_) if parsed.has("bootstrap-server") => Err(usage()),
+        Some(file) => input::read_cluster(Path::new(file)),
+        None => {
+            let brokers = named_brokers(parsed)?.ok_or_else(usage)?;
+            let (cluster, confidence) = live::read_cluster(parsed, &brokers, wanted)?;
             outln!("{confidence}");
             Ok(cluster)
         }
-        _ => Err(Failure::usage("expected either --bootstrap-server or --file")),
     }
 }
 

@@ -17,6 +17,11 @@ const DEFAULT_URL: &str = "http://localhost:9090";
 const TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
+/// The balancer that the environment names.
+pub fn url_of_session() -> Option<String> {
+    std::env::var(VARIABLE).ok().filter(|it| !it.is_empty())
+}
+
 /// A balancer's REST API.
 pub struct Remote {
     url: String,
@@ -32,7 +37,7 @@ struct Response {
 impl Remote {
     /// The balancer that `--url` or the environment names.
     pub fn new(parsed: &Parsed) -> Result<Remote, Failure> {
-        let variable = std::env::var(VARIABLE).ok().filter(|it| !it.is_empty());
+        let variable = url_of_session();
         let url = parsed.value("url").or(variable.as_deref()).unwrap_or(DEFAULT_URL);
         let url = if url.contains("://") { url.to_owned() } else { format!("http://{url}") };
         let authorization = match parsed.value("user-file") {
