@@ -108,6 +108,12 @@ fn warnings(it: &Consequences) -> String {
             it.running_brokers
         );
     }
+    // Brokers that were stopped at the end of the backup may have run later.
+    if it.partitions > 0 {
+        out += "WARNING: a partition that was reassigned after the end of the backup may LOSE ALL ITS RECORDS: a former replica returns \
+                empty, and may lead. If the backup is not current and a broker's disk is left, use `quorate recover` with the brokers' \
+                directories instead. They have the newer metadata, and delete it when they start with a restored quorum\n";
+    }
     out += &crate::stale_brokers::unclean(&it.unclean_topics);
     if !it.deleting_settings.is_empty() {
         // All are shown: each one may cost records.
@@ -118,4 +124,12 @@ fn warnings(it: &Consequences) -> String {
         );
     }
     out
+}
+
+#[cfg(test)]
+#[test]
+fn later_reassignments_are_named_as_a_risk() {
+    assert_eq!(warnings(&Consequences::default()), "");
+    let text = warnings(&Consequences { partitions: 1, ..Consequences::default() });
+    assert!(text.contains("was reassigned") && text.contains("quorate recover"), "{text}");
 }
