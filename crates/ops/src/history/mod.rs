@@ -5,5 +5,5 @@ mod entry;
 mod time;
 
 pub use audit::{Audit, Line};
-pub use entry::{Doubt, Entry, Filter, REQUESTED, asker_text, in_order, may_hide_topics};
+pub use entry::{Doubt, Entry, Filter, asker_text, in_order, may_hide_topics};
 pub use time::parse_utc;
