@@ -376,6 +376,6 @@ fn filter_names_the_changes_that_it_cannot_judge() {
         answer.assert_err(0, "1 change(s) have no known request");
         assert!(!answer.err.contains("reaches back"), "{answer:?}");
         quorate(&["history", option, value, "--topic", "other", &dir])
-            .assert_err(0, "reaches back");
+            .assert_err(0, "nothing matches in the audit logs that were read");
     }
 }

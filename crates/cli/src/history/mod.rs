@@ -378,7 +378,9 @@ impl<'a> History<'a> {
         let printed = std::mem::replace(&mut self.entries, rest);
         let entries = in_order(printed.into_iter().filter_map(|(it, _)| filter.apply(it)));
         if entries.is_empty() && !self.request.follow {
-            let all = if self.began.is_none() && self.unjudged == 0 {
+            let all = if filter.needs_audit() {
+                " in the audit logs that were read. Only the leader of the time has a request in its audit log"
+            } else if self.began.is_none() {
                 "; the log reaches back to the cluster's first record"
             } else {
                 ""

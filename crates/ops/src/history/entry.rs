@@ -79,9 +79,14 @@ pub struct Filter {
 }
 
 impl Filter {
-    /// Whether only a missing audit line could tell if this entry matches.
+    /// Whether only entries with an audit line can match.
+    pub fn needs_audit(&self) -> bool {
+        self.principal.is_some() || self.api.is_some() || self.refused
+    }
+
+    /// Whether an entry [lacks its user](Entry::lacks_user), and might match otherwise.
     pub fn cannot_judge(&self, entry: &Entry) -> bool {
-        (self.principal.is_some() || self.api.is_some())
+        self.needs_audit()
             && entry.lacks_user()
             && Filter { principal: None, api: None, ..self.clone() }
                 .apply(entry.clone())
