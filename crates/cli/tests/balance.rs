@@ -237,6 +237,7 @@ fn request_goes_to_the_named_cluster() {
         (&[], "plan --cluster test", 1, "127.0.0.1:1"),
         (&[cluster], "stop", 1, "127.0.0.1:1"),
         (&[("QUORATE_BOOTSTRAP", "127.0.0.1:1")], "status", 1, "127.0.0.1:1"),
+        (&[cluster], "status", 1, "name the REST API with --url"),
         (&[balancer], "status", 1, "127.0.0.1:2"),
         (&[cluster], "status --url 127.0.0.1:2", 1, "127.0.0.1:2"),
         (&[cluster, balancer], "stop", 2, "Say which is meant"),

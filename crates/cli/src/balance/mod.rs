@@ -216,6 +216,12 @@ fn target(parsed: &Parsed) -> Result<Option<String>, Failure> {
             "the environment names both {brokers} and the balancer {url}. Say which is meant, with --cluster, --bootstrap-server or --url"
         )));
     }
+    if !parsed.has("bootstrap-server") {
+        eprintln!(
+            "note: the request goes to {brokers}, which --cluster or the environment names. For the balancer's own settings and its \
+             list of problems, or for Cruise Control, name the REST API with --url"
+        );
+    }
     Ok(Some(brokers))
 }
 
