@@ -111,8 +111,8 @@ fn warnings(it: &Consequences) -> String {
     // Brokers that were stopped at the end of the backup may have run later.
     if it.partitions > 0 {
         out += "WARNING: a partition that was reassigned after the end of the backup may LOSE ALL ITS RECORDS: a former replica returns \
-                empty, and may lead. If the backup is not current and a broker's disk is left, use `quorate recover` with the brokers' \
-                directories instead. They have the newer metadata, and delete it when they start with a restored quorum\n";
+                empty, and may lead. If the old quorum works, continue the backup first. If it is lost, prefer `quorate recover` with \
+                the brokers' directories. They have the newer metadata, and delete it when they start with a restored quorum\n";
     }
     out += &crate::stale_brokers::unclean(&it.unclean_topics);
     if !it.deleting_settings.is_empty() {
