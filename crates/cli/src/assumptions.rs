@@ -2,7 +2,7 @@
 
 use crate::failure::Failure;
 use crate::quorum::observe::ask_each;
-use crate::shadow::arguments::{Bootstrap, rules};
+use crate::shadow::arguments::{Bootstrap, election_rules, rules};
 use quorate_client::{Brokers, Options, Quorum};
 use quorate_controller::ControllerConfig;
 use quorate_metadata::{ConfigResource, Image};
@@ -73,7 +73,7 @@ impl Assumptions {
         let value = |name| properties.get(name).map(|it| it.value.trim());
         let is_given = value(MIN_ISR).is_some();
         let is_of_controller = value("process.roles") == Some("controller");
-        if value("process.roles") != Some("broker") {
+        if value("process.roles").is_none_or(|it| !it.contains("broker")) {
             return Ok(Assumptions {
                 config: rules(Some(file))?,
                 is_given,
@@ -82,14 +82,16 @@ impl Assumptions {
             });
         }
         // The controller holds the elections, so nothing else in a broker's file counts.
-        let mut config = ControllerConfig::default();
+        let has_elections = value("process.roles").is_some_and(|it| it.contains("controller"));
+        let mut config =
+            if has_elections { election_rules(file)? } else { ControllerConfig::default() };
         if let Some(text) = value(MIN_ISR) {
             let least = text.parse().ok().filter(|it| *it >= 1);
             config.settings.min_insync_replicas = least.ok_or_else(|| {
                 Failure::usage(format!("{file}: {MIN_ISR}={text} is not a number from 1"))
             })?;
         }
-        Ok(Assumptions { config, is_given, is_of_controller, has_elections: false })
+        Ok(Assumptions { config, is_given, is_of_controller, has_elections })
     }
 
     fn is_given_for_brokers(&self) -> bool {

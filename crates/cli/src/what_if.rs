@@ -435,7 +435,8 @@ impl Answer {
         config: &ControllerConfig,
         brokers: &[NodeId],
     ) -> Result<(), Failure> {
-        let stopped = fence(image, config, brokers)?;
+        let registered = brokers.iter().copied().filter(|id| image.cluster.broker(*id).is_some());
+        let stopped = fence(image, config, &Vec::from_iter(registered))?;
         self.json["if_stopped_now"] = fence_json(&stopped);
         self.text += &format!(
             "if they stopped now instead: {} partition(s) offline, {} below min.insync.replicas, {} unclean election(s)\n",

@@ -136,4 +136,18 @@ fn unclean_elections_of_the_leaders_file_count() {
     let (node, _) = leader.stop();
     let answer = quorate(&["explain", "--dir", node.dir().to_str().unwrap(), "orders-0"]);
     answer.assert_err(0, "this assumes unclean.leader.election.enable=false");
+    std::fs::write(
+        node.file(),
+        "process.roles=broker,controller\nunclean.leader.election.enable=true",
+    )
+    .unwrap();
+    let answer = quorate(&[
+        "explain",
+        "--dir",
+        node.dir().to_str().unwrap(),
+        "--config",
+        &node.file(),
+        "orders-0",
+    ]);
+    answer.assert_out(0, "unclean.leader.election.enable is true");
 }

@@ -275,5 +275,7 @@ fn moved_partition_leaves_an_unregistered_broker() {
     let plan = decommission(&world.0, "1").expect("asked well");
     let [moved] = &plan.moves[..] else { panic!("{plan:?}") };
     assert!(moved.to.len() == 2 && moved.to.iter().all(|it| (2..=5).contains(&it.0)), "{plan:?}");
+    assert_eq!(decommission(&world.0, "9").expect("it has replicas").moves.len(), 2);
+    assert!(decommission(&world.0, "8").is_err());
     assert!(!decommission(&world.0, "1,2,3,4").expect("asked well").is_possible());
 }

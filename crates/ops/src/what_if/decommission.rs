@@ -88,7 +88,9 @@ pub fn brokers_named(image: &Image, what: &str) -> Result<Vec<NodeId>, InvalidQu
 /// fewest replicas, if possible in a rack where the partition has none.
 pub fn decommission(image: &Image, what: &str) -> Result<Decommission, InvalidQuestion> {
     let brokers = brokers_named(image, what)?;
-    check_registered(image, &brokers)?;
+    // A broker keeps its replicas when it is unregistered.
+    let empty = brokers.iter().copied().filter(|id| image.topics.count_on_broker(*id) == 0);
+    check_registered(image, &Vec::from_iter(empty))?;
     let mut staying = usable_brokers(image);
     staying.retain(|it| !brokers.contains(&it.id));
     let allowed = staying.iter().map(|it| it.id).collect();
