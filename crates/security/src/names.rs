@@ -269,6 +269,23 @@ impl BlockingResolver {
     }
 }
 
+/// The `host:port` of a URL.
+pub(crate) fn address_in(uri: &ureq::http::Uri) -> Option<String> {
+    DefaultResolver::host_and_port(uri.scheme()?, uri.authority()?)
+}
+
+/// Fails if a new process could resolve none of these addresses. This one may still work with those that it knows.
+pub(crate) fn check_any_resolves(addresses: &[String], timeout: Duration) -> Result<(), String> {
+    let mut result = Ok(());
+    for address in addresses {
+        match BlockingResolver::of_process().addresses(address, timeout, Fallback::None) {
+            Ok(_) => return Ok(()),
+            Err(error) => result = Err(format!("{address} cannot be resolved: {error}")),
+        }
+    }
+    result
+}
+
 struct HttpResolver {
     names: BlockingResolver,
     fallback: Fallback,
@@ -288,9 +305,7 @@ impl ureq::unversioned::resolver::Resolver for HttpResolver {
         _: &ureq::config::Config,
         timeout: NextTimeout,
     ) -> Result<ResolvedSocketAddrs, ureq::Error> {
-        let parts = uri.scheme().zip(uri.authority());
-        let address = parts.and_then(|(scheme, host)| DefaultResolver::host_and_port(scheme, host));
-        let address = address.ok_or(ureq::Error::HostNotFound)?;
+        let address = address_in(uri).ok_or(ureq::Error::HostNotFound)?;
         let mut all = self.empty();
         let mut addresses = self.names.addresses(&address, *timeout.after, self.fallback)?;
         let first = self.failures % addresses.len();

@@ -3,6 +3,7 @@
 
 use crate::issuer::{self, HTTP_TIMEOUT, request_token};
 use crate::jwt;
+use crate::names::{address_in, check_any_resolves};
 use crate::refreshed::{Fetched, FileCheck, Refreshed};
 use crate::settings::{OauthSettings, TlsSettings};
 use crate::subjects::{SubjectCheck, Subjects};
@@ -133,6 +134,9 @@ pub struct TokenSource {
     /// The stores for the token endpoint.
     issuer_tls: Option<TlsSettings>,
     store_check: FileCheck,
+    /// The `host:port` of the token endpoint.
+    address: Option<String>,
+    name_check: FileCheck,
 }
 
 #[derive(Clone)]
@@ -277,8 +281,20 @@ impl TokenSource {
         };
         let token = Refreshed::start("the token of OAUTHBEARER", REJECTED_TOKEN_PAUSE, fetch)?;
         let _ = token.wait(START_PATIENCE);
-        let (url, store_check) = (shown(&url), FileCheck::default());
-        Ok(Some(TokenSource { url, is_file, token, renewals, subjects, issuer_tls, store_check }))
+        let address = url.parse().ok().filter(|_| !is_file).and_then(|it| address_in(&it));
+        let (url, store_check, name_check) =
+            (shown(&url), FileCheck::default(), FileCheck::default());
+        Ok(Some(TokenSource {
+            url,
+            is_file,
+            token,
+            renewals,
+            subjects,
+            issuer_tls,
+            store_check,
+            address,
+            name_check,
+        }))
     }
 
     /// From now on, no token whose subject fails the check replaces a valid one whose subject passes it.
@@ -291,7 +307,19 @@ impl TokenSource {
         let why = self.failure().filter(|_| self.is_file);
         why.map(|why| format!("it cannot use its token file: {why}"))
             .or_else(|| self.unusable_store())
+            .or_else(|| self.unresolved_name())
             .or_else(|| self.rejection())
+    }
+
+    /// Renewals use the last known address, so they do not show this.
+    fn unresolved_name(&self) -> Option<String> {
+        let check = |it: &[String; 1]| check_any_resolves(it, issuer::HTTP_TIMEOUT);
+        let why = self.name_check.failure(
+            "the address of the token endpoint",
+            &[self.address.clone()?],
+            check,
+        )?;
+        Some(format!("it would not find the token endpoint: {why}"))
     }
 
     /// Does not wait. The first call starts to watch the stores, because the next fetch of a token may be hours away.

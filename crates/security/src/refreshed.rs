@@ -100,7 +100,7 @@ impl<T: Send + Sync + 'static> Refreshed<T> {
     }
 }
 
-/// Reads files again, only to learn whether the next start could. The first question starts its thread, so tools never start it.
+/// Reads files or resolves names again, only to learn whether the next start could. The first question starts its thread, so tools never start it.
 #[derive(Default)]
 pub(crate) struct FileCheck(OnceLock<Result<Refreshed<()>, String>>);
 

@@ -379,3 +379,11 @@ fn lost_store_for_the_issuer_counts_as_unusable() {
     std::fs::remove_file(home.path().join("trust.pem")).expect("it was there");
     wait_until("it is named", || source.unusable_file().is_some_and(|it| it.contains("trust.pem")));
 }
+
+#[test]
+fn endpoint_without_an_address_forbids_a_restart() {
+    let token = TokenSource::open(&client_settings("http://issuer.invalid/")).unwrap().unwrap();
+    wait_until("it is noticed", || {
+        token.unusable_file().is_some_and(|it| it.contains("issuer.invalid:80 cannot be resolved"))
+    });
+}

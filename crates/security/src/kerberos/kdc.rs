@@ -19,7 +19,7 @@ use std::time::{Duration, Instant, SystemTime};
 /// After this time without a whole response, the next KDC is asked.
 const TIMEOUT: Duration = Duration::from_secs(4);
 /// The same for the first lookup of its name. The C library asks the second name server after five seconds.
-const LOOK_UP_TIMEOUT: Duration = Duration::from_secs(6);
+pub(super) const LOOK_UP_TIMEOUT: Duration = Duration::from_secs(6);
 /// The lifetime that is asked for. The KDC shortens it to what it allows.
 const LIFETIME_SECONDS: i64 = 24 * 3600;
 const AS_REQUEST: u32 = 10;

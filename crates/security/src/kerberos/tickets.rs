@@ -7,6 +7,7 @@ use super::kdc::Kdc;
 use super::name::Name;
 use super::refusals::Refusals;
 use super::{Credential, unix_time};
+use crate::names::check_any_resolves;
 use crate::refreshed::{Fetched, FileCheck, Refreshed};
 use crate::settings::KerberosSettings;
 use std::collections::BTreeMap;
@@ -89,9 +90,9 @@ impl TicketSource {
         failure
     }
 
-    /// Why the next start could not use `krb5.conf` or the keytab, without waiting. The first call starts to watch them.
+    /// Why the next start could not use `krb5.conf` or the keytab, or find a KDC, without waiting. The first call starts to watch them.
     pub fn unusable_file(&self) -> Option<String> {
-        self.file_check.failure("the files for Kerberos logins", &*self.settings, check_files)
+        self.file_check.failure("the files for Kerberos logins", &*self.settings, check_next_start)
     }
 
     /// The client's principal, and when it or its key expires, in seconds since 1970. It is known with the ticket for this host.
@@ -141,13 +142,20 @@ impl TicketSource {
     }
 }
 
-fn check_files(settings: &KerberosSettings) -> Result<(), String> {
+/// Returns the addresses of the KDCs.
+fn check_files(settings: &KerberosSettings) -> Result<Vec<String>, String> {
     let conf = Krb5Conf::load(settings)?;
     let proof = Proof::find(settings, &conf)?;
     if let Proof::Keytab(client, path) = &proof {
         Keytab::read(path, client)?;
     }
-    conf.kdcs(proof.realm()).map(drop)
+    conf.kdcs(proof.realm())
+}
+
+/// A start itself does not wait for DNS, but would get no ticket without it.
+fn check_next_start(settings: &KerberosSettings) -> Result<(), String> {
+    check_any_resolves(&check_files(settings)?, super::kdc::LOOK_UP_TIMEOUT)
+        .map_err(|why| format!("it would find no KDC: {why}"))
 }
 
 /// DNS is not asked, because whoever forges its response would choose the server (RFC 4120, 1.3).
@@ -250,7 +258,8 @@ mod tests {
         );
         let get = |key: &str| (key == "sasl.jaas.config").then(|| jaas.clone());
         let settings = MechanismSettings::read(Mechanism::Gssapi, &get, &mut Vec::new());
-        let tickets = TicketSource::open(&settings.kerberos.unwrap()).unwrap();
+        let settings = settings.kerberos.unwrap();
+        let tickets = TicketSource::open(&settings).unwrap();
         assert!(tickets.current("voter").is_err() && tickets.current("mistyped").is_err());
         tickets.failure_at("voter", Instant::now() + UNUSED_MAX);
         assert_eq!(Vec::from_iter(tickets.hosts.lock().unwrap().keys()), ["voter"]);
@@ -262,6 +271,12 @@ mod tests {
             assert!(Instant::now() < deadline, "the emptied file is not noticed");
             std::thread::sleep(Duration::from_millis(20));
         }
+
+        std::fs::write(&conf, "[realms]\nEXAMPLE.COM = {\nkdc = kdc.invalid\n}\n").unwrap();
+        assert!(TicketSource::open(&settings).is_ok(), "a start needs no DNS");
+        assert!(
+            check_next_start(&settings).unwrap_err().contains("kdc.invalid:88 cannot be resolved")
+        );
 
         // A file that hangs does not delay the caller, which also reloads the stores.
         std::fs::remove_file(&conf).unwrap();
