@@ -3,6 +3,7 @@
 use crate::support;
 use crate::support::{quorate, wait_for};
 use std::fs;
+use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Stdio};
 
 /// Three brokers, and a fourth that has just joined. Each partition is 100 MB.
@@ -200,26 +201,11 @@ fn option_without_a_clear_meaning_is_refused() {
 
 #[test]
 fn run_prints_the_notes_of_a_remote_plan() {
-    use std::io::{BufRead, BufReader, Write};
     let summary = |note| serde_json::json!({"summary": {"notes": [note]}});
     let (mut body, ended) = (summary("a-0 stays."), summary("The plan was adapted."));
     body["userTasks"] =
         serde_json::json!([{"Status": "Completed", "originalResponse": ended.to_string()}]);
-    let balancer = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let url = balancer.local_addr().unwrap().to_string();
-    std::thread::spawn(move || {
-        for mut client in balancer.incoming().flatten() {
-            BufReader::new(&client).lines().find(|it| it.as_ref().unwrap().is_empty());
-            let body = body.to_string();
-            write!(
-                client,
-                "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{body}",
-                body.len()
-            )
-            .unwrap();
-            std::io::copy(&mut client, &mut std::io::sink()).ok();
-        }
-    });
+    let url = fake_balancer(move |_| (200, body.to_string()));
     quorate(&["balance", "run", "--url", &url])
         .assert_out(0, "a-0 stays.\nThe plan was adapted.\ncompleted");
 }
@@ -248,4 +234,32 @@ fn request_goes_to_the_named_cluster() {
         support::answer_of(command.arg("balance").args(line.split(' ')))
             .assert_err(exit_code, text);
     }
+}
+
+/// `respond` gets a request's headers in lower case, and returns the status and the body. Returns the address.
+fn fake_balancer(respond: impl Fn(&str) -> (u16, String) + Send + 'static) -> String {
+    let balancer = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = balancer.local_addr().unwrap().to_string();
+    std::thread::spawn(move || {
+        for mut client in balancer.incoming().flatten() {
+            let lines =
+                BufReader::new(&client).lines().map(Result::unwrap).take_while(|it| !it.is_empty());
+            let (status, body) = respond(&String::from_iter(lines).to_lowercase());
+            let headers =
+                format!("Connection: close\r\nUser-Task-ID: 7\r\nContent-Length: {}", body.len());
+            write!(client, "HTTP/1.1 {status} OK\r\n{headers}\r\n\r\n{body}").unwrap();
+            std::io::copy(&mut client, &mut std::io::sink()).ok();
+        }
+    });
+    url
+}
+
+#[test]
+fn mistyped_exclusion_is_refused_after_a_slow_plan() {
+    let url = fake_balancer(|headers| match headers.contains("user-task-id: 7") {
+        true => (200, r#"{"summary": {"excludedTopics": []}}"#.to_owned()),
+        false => (202, "{}".to_owned()),
+    });
+    quorate(&["balance", "run", "--url", &url, "--exclude", "odrers"])
+        .assert_err(1, "has no topic odrers");
 }

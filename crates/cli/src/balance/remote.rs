@@ -12,6 +12,7 @@ use std::time::Duration;
 
 /// Names the balancer for all commands of a session.
 const VARIABLE: &str = "QUORATE_BALANCER";
+const TASK_HEADER: &str = "User-Task-ID";
 const DEFAULT_URL: &str = "http://localhost:9090";
 /// Plans for large clusters may take a while.
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -31,6 +32,8 @@ pub struct Remote {
 
 struct Response {
     task: Option<String>,
+    /// HTTP status 202: the body has only the progress.
+    is_pending: bool,
     body: Value,
 }
 
@@ -58,21 +61,27 @@ impl Remote {
     }
 
     fn send(&self, is_post: bool, path: &str) -> Result<Response, Failure> {
+        self.send_for(None, is_post, path)
+    }
+
+    /// With the id of a task, the request only asks for the result of that task.
+    fn send_for(&self, task: Option<&str>, is_post: bool, path: &str) -> Result<Response, Failure> {
         let url = format!("{}/kafkacruisecontrol/{path}", self.url);
         let failed = |error: ureq::Error| {
             let hint = format!("name the balancer by --url or {VARIABLE}");
             Failure::failed(format!("no response from {}: {error}; {hint}", self.url))
         };
         let authorization = self.authorization.as_deref().map(|it| ("Authorization", it));
+        let headers = authorization.into_iter().chain(task.map(|it| (TASK_HEADER, it)));
         let response = if is_post {
             let request = self.agent.post(&url);
-            authorization.into_iter().fold(request, |it, (k, v)| it.header(k, v)).send_empty()
+            headers.fold(request, |it, (k, v)| it.header(k, v)).send_empty()
         } else {
             let request = self.agent.get(&url);
-            authorization.into_iter().fold(request, |it, (k, v)| it.header(k, v)).call()
+            headers.fold(request, |it, (k, v)| it.header(k, v)).call()
         };
         let mut response = response.map_err(failed)?;
-        let task = response.headers().get("User-Task-ID");
+        let task = response.headers().get(TASK_HEADER);
         let task = task.and_then(|it| it.to_str().ok()).map(str::to_owned);
         let status = response.status().as_u16();
         let text = response.body_mut().read_to_string().map_err(failed)?;
@@ -83,7 +92,7 @@ impl Remote {
                 "the balancer refused (HTTP status {status}): {why}"
             )));
         }
-        Ok(Response { task, body })
+        Ok(Response { task, is_pending: status == 202, body })
     }
 
     /// Executes a request and shows its progress until it has ended.
@@ -100,7 +109,7 @@ impl Remote {
             path.push_str(&format!("&replication_throttle={bytes}"));
         }
         // Makes a new plan first, so that the request does not count as a repetition of an earlier task.
-        let plan = self.send(true, &format!("{path}&dryrun=true"))?.body;
+        let plan = self.await_plan(&format!("{path}&dryrun=true"))?;
         if let Some(excluded) = plan["summary"]["excludedTopics"].as_array() {
             wanted.check_excluded(|topic| excluded.iter().any(|it| it == topic.as_str()))?;
         }
@@ -136,6 +145,18 @@ impl Remote {
             progress.show(&moved(&state["ExecutorState"]));
             std::thread::sleep(POLL_INTERVAL);
         }
+    }
+
+    fn await_plan(&self, path: &str) -> Result<Value, Failure> {
+        let mut response = self.send(true, path)?;
+        if response.is_pending {
+            eprintln!("waiting for the balancer's plan; nothing has been started yet");
+        }
+        while response.is_pending {
+            std::thread::sleep(POLL_INTERVAL);
+            response = self.send_for(response.task.as_deref(), true, path)?;
+        }
+        Ok(response.body)
     }
 
     fn task(&self, id: &str) -> Result<Value, Failure> {
