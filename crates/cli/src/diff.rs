@@ -65,6 +65,12 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     let (of_a, of_b) = load_pair(&a_source, &b_source, at, timeout)?;
     let found = differences(&of_a.image, &of_b.image);
     let other_history = of_a.at.epoch != of_b.at.epoch;
+    if at.is_none() {
+        eprintln!(
+            "note: this compares only up to offset {}, which both have. One of them may have later changes",
+            of_a.at.offset
+        );
+    }
     if parsed.has("json") {
         outln!("{}", to_json([a, b], [&of_a, &of_b], &found));
     } else {

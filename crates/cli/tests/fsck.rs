@@ -60,6 +60,7 @@ fn diff_ends_with_1_where_something_differs() {
     let root = directory(&temp);
     let path = root.to_str().expect("text");
     let same = quorate(&["diff", path, path]);
+    same.assert_err(0, "may have later changes");
     same.assert_out(0, "as of offset 42 epoch 1");
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
     let other = here.join("../metadata/tests/fixtures/4.3.0/broker-11");
