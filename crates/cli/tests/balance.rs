@@ -219,10 +219,10 @@ fn request_goes_to_the_named_cluster() {
         .unwrap();
     let (cluster, balancer) = (("QUORATE_CLUSTER", "test"), ("QUORATE_BALANCER", "127.0.0.1:2"));
     for (variables, line, exit_code, text) in [
-        (&[balancer][..], "run --cluster test", 1, "127.0.0.1:1"),
-        (&[], "plan --cluster test", 1, "127.0.0.1:1"),
-        (&[cluster], "stop", 1, "127.0.0.1:1"),
-        (&[("QUORATE_BOOTSTRAP", "127.0.0.1:1")], "status", 1, "127.0.0.1:1"),
+        (&[balancer][..], "run --cluster test", 1, "cannot connect to 127.0.0.1:1"),
+        (&[], "plan --cluster test", 1, "cannot connect to 127.0.0.1:1"),
+        (&[cluster], "stop", 1, "cannot connect to 127.0.0.1:1"),
+        (&[("QUORATE_BOOTSTRAP", "127.0.0.1:1")], "status", 1, "cannot connect to 127.0.0.1:1"),
         (&[cluster], "status", 1, "name the REST API with --url"),
         (&[balancer], "status", 1, "127.0.0.1:2"),
         (&[cluster], "status --url 127.0.0.1:2", 1, "127.0.0.1:2"),
