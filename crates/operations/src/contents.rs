@@ -334,6 +334,7 @@ impl Contents {
                 id,
                 call: proposal.call.clone(),
                 status: TaskStatus::Completed,
+                is_plan: true,
                 report,
                 moves: self.parts_of(id),
             });
@@ -351,7 +352,7 @@ impl Contents {
             report.summary.notes.extend(adaptations(operation));
         }
         let moves = self.parts_of(approval.proposal);
-        Some(Task { id, call: approval.call.clone(), status, report, moves })
+        Some(Task { id, call: approval.call.clone(), status, is_plan: false, report, moves })
     }
 
     fn parts_of(&self, proposal: TaskId) -> Vec<Arc<MovesPart>> {

@@ -59,6 +59,9 @@ pub struct Task {
     pub call: Call,
     /// How far it is.
     pub status: TaskStatus,
+    /// True for a dry run. It is completed when its plan is made, and moves nothing.
+    #[serde(default)]
+    pub is_plan: bool,
     /// The plan's result. It never changes once it is there. `None` until the plan is made.
     pub report: Option<Report>,
     /// What the plan moves, in parts.

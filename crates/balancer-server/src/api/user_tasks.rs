@@ -40,6 +40,9 @@ fn user_task(task: &Task, with_response: bool) -> Value {
     if let TaskStatus::Failed { reason } = &task.status {
         json["reason"] = json!(reason);
     }
+    if task.is_plan {
+        json["isPlan"] = json!(true);
+    }
     // The original response is included as text. Cruise Control does the same, and Strimzi's operator expects it.
     if with_response {
         match &task.status {

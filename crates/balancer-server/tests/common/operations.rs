@@ -175,7 +175,14 @@ impl World {
             written_ms: 0,
             other: Map::new(),
         })];
-        let task = Task { id, call, status, report: Some(self.report(is_done)), moves };
+        let task = Task {
+            id,
+            call,
+            status,
+            is_plan: !executes,
+            report: Some(self.report(is_done)),
+            moves,
+        };
         self.tasks.push(task.clone());
         Ok(ClientResponse::Task(Box::new(task)))
     }

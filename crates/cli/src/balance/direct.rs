@@ -143,6 +143,7 @@ impl Direct {
             let status = match &task.status {
                 TaskStatus::Planning => "planning".to_owned(),
                 TaskStatus::Executing => "executing".to_owned(),
+                TaskStatus::Completed if task.is_plan => super::remote::ONLY_A_PLAN.to_owned(),
                 TaskStatus::Completed => "completed".to_owned(),
                 TaskStatus::Failed { reason } => format!("failed: {reason}"),
             };

@@ -12,6 +12,8 @@ use std::time::Duration;
 
 /// Names the balancer for all commands of a session.
 const VARIABLE: &str = "QUORATE_BALANCER";
+/// The status of a dry run. "Completed" would suggest that a broker was emptied.
+pub(super) const ONLY_A_PLAN: &str = "only a plan";
 const TASK_HEADER: &str = "User-Task-ID";
 const DEFAULT_URL: &str = "http://localhost:9090";
 /// Plans for large clusters may take a while.
@@ -187,7 +189,9 @@ impl Remote {
         let text = |it: &Value| it.as_str().unwrap_or_default().to_owned();
         let mut rows = vec![["task", "status", "request"].map(str::to_owned)];
         for task in tasks["userTasks"].as_array().into_iter().flatten() {
-            rows.push([&task["UserTaskId"], &task["Status"], &task["RequestURL"]].map(text));
+            let status =
+                if task["isPlan"] == true { ONLY_A_PLAN.to_owned() } else { text(&task["Status"]) };
+            rows.push([text(&task["UserTaskId"]), status, text(&task["RequestURL"])]);
         }
         if rows.len() > 1 {
             out!("\n{}", crate::table::table(&rows));

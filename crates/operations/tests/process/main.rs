@@ -42,6 +42,7 @@ fn removal_completes_and_survives_restart() {
     let task = driver.task(ClientRequest::Run(removal()));
     assert_eq!(task.status, TaskStatus::Executing);
     assert_ne!(task.id, proposal.id);
+    assert!(proposal.is_plan && !task.is_plan);
     driver.pass(MINUTE);
     assert_eq!(driver.cluster.partitions[&partition(0)].replicas, [0, 1].map(NodeId));
     assert_eq!(driver.cluster.partitions[&partition(1)].replicas, [1, 2].map(NodeId));
