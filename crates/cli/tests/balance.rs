@@ -203,8 +203,7 @@ fn option_without_a_clear_meaning_is_refused() {
 fn run_prints_the_notes_of_a_remote_plan() {
     let summary = |note| serde_json::json!({"summary": {"notes": [note]}});
     let (mut body, ended) = (summary("a-0 stays."), summary("The plan was adapted."));
-    body["userTasks"] =
-        serde_json::json!([{"Status": "Completed", "originalResponse": ended.to_string()}]);
+    body["userTasks"] = serde_json::json!([{"UserTaskId": "7", "Status": "Completed", "originalResponse": ended.to_string()}]);
     let url = fake_balancer(move |_| (200, body.to_string()));
     quorate(&["balance", "run", "--url", &url])
         .assert_out(0, "a-0 stays.\nThe plan was adapted.\ncompleted");
@@ -262,4 +261,18 @@ fn mistyped_exclusion_is_refused_after_a_slow_plan() {
     });
     quorate(&["balance", "run", "--url", &url, "--exclude", "odrers"])
         .assert_err(1, "has no topic odrers");
+}
+
+#[test]
+fn only_the_own_task_counts_as_completed() {
+    for (word, body, why) in [
+        ("run", r#"{"RequestInfo": [{"Id": 3}]}"#, "Request 3 waits"),
+        ("stop", r#"{"RequestInfo": [{"Id": 3}]}"#, "Request 3 waits"),
+        ("run", r#"{"userTasks": [{"UserTaskId": "8", "Status": "Completed"}]}"#, "is unknown"),
+        ("run", r#"{"userTasks": []}"#, "is unknown"),
+        ("run", "[]", "is unknown"),
+    ] {
+        let url = fake_balancer(move |_| (200, body.to_owned()));
+        quorate(&["balance", word, "--url", &url]).assert_err(1, why);
+    }
 }

@@ -94,6 +94,13 @@ impl Remote {
                 "the balancer refused (HTTP status {status}): {why}"
             )));
         }
+        if let Some(reviews) = body.get("RequestInfo") {
+            return Err(Failure::failed(format!(
+                "nothing was done: the balancer wants a review first (two.step.verification.enabled). Request {} waits on its \
+                 review_board. This command cannot submit a reviewed request: use the REST API",
+                reviews[0]["Id"]
+            )));
+        }
         Ok(Response { task, is_pending: status == 202, body })
     }
 
@@ -116,7 +123,11 @@ impl Remote {
             wanted.check_excluded(|topic| excluded.iter().any(|it| it == topic.as_str()))?;
         }
         let response = self.send(true, &format!("{path}&dryrun=false"))?;
-        let task = response.task.unwrap_or_default();
+        let task = response.task.ok_or_else(|| {
+            Failure::failed(
+                "the balancer has named no task. `quorate balance status` shows whether one runs",
+            )
+        })?;
         outln!("task {task}");
         let load = |name: &str| shares(&response.body[name]);
         out!("{}", comparison(&load("loadBeforeOptimization"), &load("loadAfterOptimization")));
@@ -163,7 +174,9 @@ impl Remote {
 
     fn task(&self, id: &str) -> Result<Value, Failure> {
         let path = format!("user_tasks?json=true&user_task_ids={id}");
-        Ok(self.send(false, &path)?.body["userTasks"][0].take())
+        let body = self.send(false, &path)?.body;
+        let mut tasks = body["userTasks"].as_array().into_iter().flatten();
+        Ok(tasks.find(|it| it["UserTaskId"] == id).cloned().unwrap_or_default())
     }
 
     /// Prints where a completed task differs from its plan. It is completed even if that cannot be read.
