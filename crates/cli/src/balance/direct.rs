@@ -3,6 +3,7 @@
 
 use super::live::{capacities, client_for, responding_brokers};
 use super::progress::{BrokerShare, Moved, Progress, comparison};
+use super::remote::{IF_MOVES_GO_ON, ONLY_A_PLAN};
 use super::wanted::Wanted;
 use crate::args::Parsed;
 use crate::failure::Failure;
@@ -143,7 +144,7 @@ impl Direct {
             let status = match &task.status {
                 TaskStatus::Planning => "planning".to_owned(),
                 TaskStatus::Executing => "executing".to_owned(),
-                TaskStatus::Completed if task.is_plan => super::remote::ONLY_A_PLAN.to_owned(),
+                TaskStatus::Completed if task.is_plan => ONLY_A_PLAN.to_owned(),
                 TaskStatus::Completed => "completed".to_owned(),
                 TaskStatus::Failed { reason } => format!("failed: {reason}"),
             };
@@ -168,7 +169,7 @@ impl Direct {
                 Some(TaskStatus::Planning | TaskStatus::Executing) => {
                     if ends_by.take_if(|it| *it < Instant::now()).is_some() {
                         eprintln!(
-                            "its moves may still run. Only a running balancer cancels them: `quorate balancer FILE` starts one, and it finds this request"
+                            "its moves may still run. Only a running balancer cancels them: `quorate balancer FILE` starts one, and it finds this request. {IF_MOVES_GO_ON}"
                         );
                     }
                     std::thread::sleep(POLL_INTERVAL);

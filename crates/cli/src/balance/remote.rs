@@ -14,6 +14,8 @@ use std::time::Duration;
 const VARIABLE: &str = "QUORATE_BALANCER";
 /// The status of a dry run. "Completed" would suggest that a broker was emptied.
 pub(super) const ONLY_A_PLAN: &str = "only a plan";
+/// Only a balancer that can use transactions acts on a recorded stop.
+pub(super) const IF_MOVES_GO_ON: &str = "If a balancer runs and the moves go on, its log says why. kafka-reassign-partitions.sh --cancel ends them";
 const TASK_HEADER: &str = "User-Task-ID";
 const DEFAULT_URL: &str = "http://localhost:9090";
 /// Plans for large clusters may take a while.
@@ -217,6 +219,7 @@ impl Remote {
         let response = self.send(true, "stop_proposal_execution?json=true")?;
         outln!("{}", response.body["message"].as_str().unwrap_or("stopping"));
         let Some(task) = response.task else { return Ok(()) };
+        eprintln!("waiting until the task has ended; its moves run until then. {IF_MOVES_GO_ON}");
         loop {
             let task = self.task(&task)?;
             if !matches!(task["Status"].as_str(), Some("Active" | "InExecution")) {
