@@ -164,7 +164,7 @@ mod tests {
                 topics: ["__quorate_operations", "orders"]
                     .map(|it| (it.to_owned(), topic.clone()))
                     .into(),
-                controller: None,
+                ..Default::default()
             };
             let mut moves = Vec::new();
             Resized::new(&mut state, &request, &[]).complete(&state, &mut moves);

@@ -43,6 +43,10 @@ pub struct PlanInput {
 
 /// Makes a plan. If it fails only because a broker may be restarting, the client may repeat its request.
 pub fn make_plan(input: PlanInput, parameters: &Parameters) -> Result<NewPlan, Refused> {
+    input
+        .state
+        .check_nothing_hidden(&parameters.request)
+        .map_err(|why| Refused::Impossible { why })?;
     let limit = input.settings.operations.dead_broker_after;
     let restarting = restarting_brokers(&input.state, &input.load, limit, &parameters.request);
     let later = (!restarting.is_empty()).then(|| input.clone());

@@ -1,6 +1,7 @@
 //! Reads a live cluster, and sends requests to it.
 
 mod cpu;
+mod hidden_topics;
 mod links;
 mod live;
 mod load;

@@ -246,7 +246,7 @@ mod tests {
                     ..Default::default()
                 },
             )]),
-            controller: None,
+            ..Default::default()
         }
     }
 

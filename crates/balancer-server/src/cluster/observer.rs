@@ -88,7 +88,9 @@ impl Observer {
 
     /// Reads the current state of the cluster, with the size of each replica.
     pub fn observe_sizes(&mut self) -> Result<(ObservedCluster, ClusterState), ClientError> {
-        self.read(&BTreeSet::new(), |_| true)
+        let (observed, mut state) = self.read(&BTreeSet::new(), |_| true)?;
+        state.hidden_topics = super::hidden_topics::find(&mut self.links, &state)?;
+        Ok((observed, state))
     }
 
     /// `min.insync.replicas` of each of these topics. Topics are missing if no broker responds.
@@ -396,7 +398,7 @@ mod tests {
                 TopicInfo { partitions: vec![partition], ..Default::default() },
             )]
             .into(),
-            controller: None,
+            ..Default::default()
         };
         let observed = observed_cluster(&state);
         assert_eq!(

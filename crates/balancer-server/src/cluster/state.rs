@@ -88,6 +88,8 @@ pub struct ClusterState {
     pub brokers: BTreeMap<NodeId, BrokerInfo>,
     /// All topics, including internal ones.
     pub topics: BTreeMap<String, TopicInfo>,
+    /// Topics that this user may not describe. They are read only for a plan.
+    pub hidden_topics: BTreeSet<String>,
     /// The broker that clients see as the controller.
     pub controller: Option<NodeId>,
 }
@@ -157,6 +159,7 @@ impl StateReader {
         let mut state = ClusterState {
             brokers: brokers(&metadata, &described, has_fenced),
             topics: topics(&metadata),
+            hidden_topics: BTreeSet::new(),
             controller: NodeId::known(metadata.controller_id),
         };
         for topic in moving.topics {

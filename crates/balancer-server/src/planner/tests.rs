@@ -30,7 +30,7 @@ fn input() -> PlanInput {
                 ]),
             ),
         ]),
-        controller: None,
+        ..Default::default()
     };
     PlanInput {
         observed: observed_cluster(&state),
