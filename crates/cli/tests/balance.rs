@@ -276,3 +276,12 @@ fn only_the_own_task_counts_as_completed() {
         quorate(&["balance", word, "--url", &url]).assert_err(1, why);
     }
 }
+
+#[test]
+fn status_names_a_pause_and_a_plan() {
+    let body = r#"{"MonitorState": {"state": "PAUSED"}, "userTasks": [{"Status": "Completed", "isPlan": true}]}"#;
+    let answer =
+        quorate(&["balance", "status", "--url", &fake_balancer(move |_| (200, body.to_owned()))]);
+    answer.assert_out(0, "sampling is paused");
+    answer.assert_out(0, "only a plan");
+}

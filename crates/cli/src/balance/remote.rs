@@ -192,11 +192,17 @@ impl Remote {
 
     /// Prints what the balancer does, and its tasks.
     pub fn status(&self) -> Result<(), Failure> {
-        let state = self.send(false, "state?json=true&substates=executor,anomaly_detector")?.body;
+        let state =
+            self.send(false, "state?json=true&substates=executor,anomaly_detector,monitor")?.body;
         if let Some(why) = state["message"].as_str() {
             return Err(Failure::failed(format!("the balancer's state is not current. {why}")));
         }
         moved(&state["ExecutorState"]).print();
+        if state["MonitorState"]["state"] == "PAUSED" {
+            outln!(
+                "sampling is paused: new problems are neither detected nor repaired, until POST resume_sampling"
+            );
+        }
         let disabled = state["AnomalyDetectorState"]["disabledByRequest"].as_array();
         disabled.into_iter().flatten().filter_map(Value::as_str).for_each(print_no_healing);
         problems(&state["AnomalyDetectorState"]).iter().for_each(|it| outln!("{it}"));
