@@ -225,6 +225,7 @@ fn request_goes_to_the_named_cluster() {
         (&[cluster], "status", 1, "name the REST API with --url"),
         (&[balancer], "status", 1, "127.0.0.1:2"),
         (&[cluster], "status --url 127.0.0.1:2", 1, "127.0.0.1:2"),
+        (&[balancer], "run --command-config other", 2, "--command-config has no effect"),
         (&[cluster, balancer], "stop", 2, "Say which is meant"),
         (&[], "stop --cluster test --url 127.0.0.1:2", 2, "--cluster has no effect"),
     ] {

@@ -71,7 +71,11 @@ pub fn command() -> Command {
         .args(requests())
         .args(balancer())
         .args([
-            option("exclude", "TOPIC,...", "Topics that stay as they are"),
+            option(
+                "exclude",
+                "TOPIC,...",
+                "Topics that stay as they are. This replaces the exclusions in the balancer's file",
+            ),
             max_data(),
             option("throttle", "MB", "Each broker uses at most this many MB per second for moves"),
             flag("no-wait", "Return as soon as the balancer has accepted the request"),
@@ -229,7 +233,11 @@ fn target(parsed: &Parsed) -> Result<Option<String>, Failure> {
 fn operate(word: &str, parsed: &Parsed) -> Result<(), Failure> {
     let direct = target(parsed)?.map(|it| direct::Direct::new(parsed, &it));
     let direct = direct.transpose()?;
-    let remote = || remote::Remote::new(parsed);
+    let remote = || {
+        // That file may name another cluster than the balancer's.
+        parsed.refuse(&["command-config", "capacity"], "without --bootstrap-server")?;
+        remote::Remote::new(parsed)
+    };
     match (word, direct) {
         ("run", Some(direct)) => direct.run(&wanted::Wanted::read(parsed)?, parsed),
         ("run", None) => remote()?.run(&wanted::Wanted::read(parsed)?, parsed),
