@@ -226,6 +226,8 @@ fn request_goes_to_the_named_cluster() {
         (&[balancer], "status", 1, "127.0.0.1:2"),
         (&[cluster], "status --url 127.0.0.1:2", 1, "127.0.0.1:2"),
         (&[balancer], "run --command-config other", 2, "--command-config has no effect"),
+        (&[cluster], "run", 2, "passes no review"),
+        (&[], "run --cluster test --user-file admin", 2, "--user-file has no effect"),
         (&[cluster, balancer], "stop", 2, "Say which is meant"),
         (&[], "stop --cluster test --url 127.0.0.1:2", 2, "--cluster has no effect"),
     ] {

@@ -208,7 +208,7 @@ fn named_brokers(parsed: &Parsed) -> Result<Option<String>, Failure> {
 }
 
 /// The brokers that get a request, or `None` for the REST API. Fails if two clusters may be meant.
-fn target(parsed: &Parsed) -> Result<Option<String>, Failure> {
+fn target(word: &str, parsed: &Parsed) -> Result<Option<String>, Failure> {
     if parsed.has("url") {
         parsed.refuse(&["cluster", "bootstrap-server"], "with --url")?;
         return Ok(None);
@@ -218,6 +218,13 @@ fn target(parsed: &Parsed) -> Result<Option<String>, Failure> {
     if let Some(url) = remote::url_of_session().filter(|_| !is_given) {
         return Err(Failure::usage(format!(
             "the environment names both {brokers} and the balancer {url}. Say which is meant, with --cluster, --bootstrap-server or --url"
+        )));
+    }
+    parsed.refuse(&["user-file"], "through Kafka. Name the REST API with --url")?;
+    if word == "run" && !is_given {
+        return Err(Failure::usage(format!(
+            "only the environment names {brokers}. A request through Kafka passes no review, and ignores the balancer's settings, such \
+             as its excluded topics. Name the balancer with --url, or go through Kafka with --cluster or --bootstrap-server"
         )));
     }
     if !parsed.has("bootstrap-server") {
@@ -231,7 +238,7 @@ fn target(parsed: &Parsed) -> Result<Option<String>, Failure> {
 
 /// Goes through Kafka if brokers are named, and through the REST API otherwise.
 fn operate(word: &str, parsed: &Parsed) -> Result<(), Failure> {
-    let direct = target(parsed)?.map(|it| direct::Direct::new(parsed, &it));
+    let direct = target(word, parsed)?.map(|it| direct::Direct::new(parsed, &it));
     let direct = direct.transpose()?;
     let remote = || {
         // That file may name another cluster than the balancer's.
