@@ -273,6 +273,7 @@ fn only_the_own_task_counts_as_completed() {
         ("stop", r#"{"RequestInfo": [{"Id": 3}]}"#, "Request 3 waits"),
         ("run", r#"{"userTasks": [{"UserTaskId": "8", "Status": "Completed"}]}"#, "is unknown"),
         ("run", r#"{"userTasks": []}"#, "is unknown"),
+        ("stop", r#"{"userTasks": []}"#, "may still run"),
         ("run", "[]", "is unknown"),
     ] {
         let url = fake_balancer(move |_| (200, body.to_owned()));

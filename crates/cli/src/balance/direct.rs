@@ -2,8 +2,7 @@
 //! runs next to the cluster executes it.
 
 use super::live::{capacities, client_for, responding_brokers};
-use super::progress::{BrokerShare, Moved, Progress, comparison};
-use super::remote::{IF_MOVES_GO_ON, ONLY_A_PLAN};
+use super::progress::{BrokerShare, IF_MOVES_GO_ON, Moved, ONLY_A_PLAN, Progress, comparison};
 use super::wanted::Wanted;
 use crate::args::Parsed;
 use crate::failure::Failure;

@@ -4,6 +4,10 @@ use crate::table::table;
 use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};
 
+/// The status of a dry run. "Completed" would suggest that a broker was emptied.
+pub const ONLY_A_PLAN: &str = "only a plan";
+/// Advice for a stop that takes long.
+pub const IF_MOVES_GO_ON: &str = "If a balancer runs and the moves go on, its log says why. kafka-reassign-partitions.sh --cancel ends them";
 const BAR_WIDTH: usize = 30;
 /// Brokers in a comparison. Those with the largest changes come first.
 const BROKERS_MAX: usize = 20;

@@ -1,6 +1,6 @@
 //! `quorate balance run | status | stop`: requests to a running balancer, or to Cruise Control.
 
-use super::progress::{BrokerShare, Moved, Progress, comparison};
+use super::progress::{BrokerShare, IF_MOVES_GO_ON, Moved, ONLY_A_PLAN, Progress, comparison};
 use super::wanted::Wanted;
 use crate::args::Parsed;
 use crate::failure::Failure;
@@ -8,18 +8,16 @@ use quorate_balancer::Request;
 use quorate_base::NodeId;
 use quorate_operations::ADAPTED;
 use serde_json::Value;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Names the balancer for all commands of a session.
 const VARIABLE: &str = "QUORATE_BALANCER";
-/// The status of a dry run. "Completed" would suggest that a broker was emptied.
-pub(super) const ONLY_A_PLAN: &str = "only a plan";
-/// Only a balancer that can use transactions acts on a recorded stop.
-pub(super) const IF_MOVES_GO_ON: &str = "If a balancer runs and the moves go on, its log says why. kafka-reassign-partitions.sh --cancel ends them";
 const TASK_HEADER: &str = "User-Task-ID";
 const DEFAULT_URL: &str = "http://localhost:9090";
 /// Plans for large clusters may take a while.
 const TIMEOUT: Duration = Duration::from_secs(120);
+/// Cruise Control needs many minutes for a large cluster.
+const PLAN_TIMEOUT: Duration = Duration::from_secs(3600);
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The balancer that the environment names.
@@ -167,7 +165,14 @@ impl Remote {
         if response.is_pending {
             eprintln!("waiting for the balancer's plan; nothing has been started yet");
         }
+        let start = Instant::now();
         while response.is_pending {
+            if start.elapsed() > PLAN_TIMEOUT {
+                return Err(Failure::failed(format!(
+                    "the balancer has made no plan in {} minutes. Nothing was started. Its log may say why",
+                    PLAN_TIMEOUT.as_secs() / 60
+                )));
+            }
             std::thread::sleep(POLL_INTERVAL);
             response = self.send_for(response.task.as_deref(), true, path)?;
         }
@@ -224,10 +229,15 @@ impl Remote {
     pub fn stop(&self) -> Result<(), Failure> {
         let response = self.send(true, "stop_proposal_execution?json=true")?;
         outln!("{}", response.body["message"].as_str().unwrap_or("stopping"));
-        let Some(task) = response.task else { return Ok(()) };
+        let Some(id) = response.task else { return Ok(()) };
         eprintln!("waiting until the task has ended; its moves run until then. {IF_MOVES_GO_ON}");
         loop {
-            let task = self.task(&task)?;
+            let task = self.task(&id)?;
+            if task.is_null() {
+                return Err(Failure::failed(format!(
+                    "task {id} is unknown to the balancer now, and its moves may still run. `quorate explain reassignments` shows them"
+                )));
+            }
             if !matches!(task["Status"].as_str(), Some("Active" | "InExecution")) {
                 if let Some(reason) = task["reason"].as_str() {
                     outln!("{reason}");
