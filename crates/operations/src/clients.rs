@@ -160,7 +160,12 @@ impl Clients {
                 respond(number, Ok(ClientResponse::Tasks(tasks(ids, cx))), cx);
             }
             (ClientRequest::State, _) => {
-                respond(number, Ok(ClientResponse::State(cx.contents.executor_state())), cx);
+                let mut state = cx.contents.executor_state();
+                if let Some(why) = cx.blocked.filter(|_| state.task.is_some()) {
+                    state.waiting =
+                        format!("The balancer can neither continue nor end this operation: {why}");
+                }
+                respond(number, Ok(ClientResponse::State(state)), cx);
             }
             (ClientRequest::Fence(epoch), _) => {
                 let records = cx.contents.raise_fence(*epoch);

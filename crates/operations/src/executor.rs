@@ -16,7 +16,7 @@ use crate::record::{KafkaRequest, Owner, Record, RequestedMove};
 use crate::refusals::Refusals;
 use crate::settings::Settings;
 use crate::throttles::throttles_to_observe;
-use crate::unrecorded_stop::{UnrecordedStop, cancel_moves, planned_moves};
+use crate::unrecorded_stop::{UnrecordedStop, cancel_moves, cancel_without_owner, planned_moves};
 use crate::view::View;
 use crate::waiting::needs_sizes;
 use quorate_base::{Now, Offset, Time};
@@ -82,7 +82,7 @@ enum Stage {
     Send(Vec<KafkaRequest>),
     /// The last record of a process that ends.
     Resign,
-    /// The topic's content, to repair internal topics without a record.
+    /// The topic's content, to repair internal topics or to cancel stopped moves without a record.
     ReadForRepair,
     ObserveForRepair,
     /// The cluster, to cancel moves without a record.
@@ -416,7 +416,10 @@ impl Executor {
             }
             Stage::ObserveForRepair => {
                 let lost = self.outages.lost(cx.now.time);
-                let requests = repair_own_topics(&self.view(&cluster, &lost, cx));
+                let mut requests = repair_own_topics(&self.view(&cluster, &lost, cx));
+                if self.blocked.is_some() {
+                    requests.extend(cancel_without_owner(&cluster, cx.contents));
+                }
                 self.send(requests, cx);
             }
             Stage::ObserveForStop => {

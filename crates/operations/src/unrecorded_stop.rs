@@ -3,9 +3,13 @@
 //! A frozen broker blocks writes to the internal topic until it is fenced, which takes 9 seconds or more. Meanwhile the
 //! moves go on. So the process that got the request cancels them without a record. This is safe: nobody can start moves
 //! without writing a record first, and a cancelled move begins again if the stop is never recorded.
+//!
+//! Without Kafka's transaction coordinator, a stop is recorded, but no process can become the owner. Each failed attempt then
+//! cancels the moves too.
 
 use crate::cluster::{ObservedCluster, TopicPartition};
 use crate::contents::Contents;
+use crate::own_topics::is_own_topic;
 use crate::record::{KafkaRequest, Owner, PartitionMove, RequestedMove};
 use quorate_base::{NodeId, Time};
 use std::collections::BTreeSet;
@@ -82,4 +86,18 @@ pub(crate) fn cancel_moves(
     };
     let own: BTreeSet<_> = owner.requested.union(before).filter(is_own).collect();
     own.into_iter().map(|it| KafkaRequest::CancelMove(it.partition.clone())).collect()
+}
+
+/// Requests that cancel the moves of a stopping operation while no process can become the owner. Moves of the balancer's own
+/// topics go on: they may be the repair.
+pub(crate) fn cancel_without_owner(
+    cluster: &ObservedCluster,
+    contents: &Contents,
+) -> Vec<KafkaRequest> {
+    let Some((_, owner)) = contents.owner.as_ref().filter(|_| contents.is_stopping()) else {
+        return Vec::new();
+    };
+    let mut requests = cancel_moves(cluster, owner, &BTreeSet::new());
+    requests.retain(|it| !matches!(it, KafkaRequest::CancelMove(it) if is_own_topic(it)));
+    requests
 }

@@ -154,10 +154,13 @@ impl Remote {
                     return Err(Failure::failed(format!("task {task} is {status}: {why}")));
                 }
             }
-            let state = self.send(false, "state?json=true&substates=executor")?.body;
-            progress.show(&moved(&state["ExecutorState"]));
+            progress.show(&self.executor()?);
             std::thread::sleep(POLL_INTERVAL);
         }
+    }
+
+    fn executor(&self) -> Result<Moved, Failure> {
+        Ok(moved(&self.send(false, "state?json=true&substates=executor")?.body["ExecutorState"]))
     }
 
     fn await_plan(&self, path: &str) -> Result<Value, Failure> {
@@ -230,7 +233,10 @@ impl Remote {
         let response = self.send(true, "stop_proposal_execution?json=true")?;
         outln!("{}", response.body["message"].as_str().unwrap_or("stopping"));
         let Some(id) = response.task else { return Ok(()) };
-        eprintln!("waiting until the task has ended; its moves run until then. {IF_MOVES_GO_ON}");
+        eprintln!(
+            "waiting until the task has ended; its moves may run until then. {IF_MOVES_GO_ON}"
+        );
+        let mut shown = String::new();
         loop {
             let task = self.task(&id)?;
             if task.is_null() {
@@ -243,6 +249,11 @@ impl Remote {
                     outln!("{reason}");
                 }
                 return Ok(());
+            }
+            let waiting = self.executor()?.waiting;
+            if waiting != shown && !waiting.is_empty() {
+                eprintln!("{waiting}");
+                shown = waiting;
             }
             std::thread::sleep(POLL_INTERVAL);
         }

@@ -1,6 +1,6 @@
 //! An operation meets something that it cannot change. It ends, and says why.
 
-use crate::driver::{Driver, call, partition};
+use crate::driver::{Coordinator, Driver, call, partition};
 use crate::{MINUTE, cluster_to_drain, removal};
 use quorate_balancer::Request;
 use quorate_base::NodeId;
@@ -483,4 +483,31 @@ fn broker_with_a_failed_disk_is_the_last_replacement() {
         driver.pass(MINUTE);
         assert_eq!(driver.cluster.partitions[&partition(0)].replicas, [NodeId(healthy)]);
     }
+}
+
+#[test]
+fn stop_cancels_moves_without_a_coordinator() {
+    let mut driver = cluster_to_drain();
+    driver.holds_moves = true;
+    let task = driver.task(throttled_removal());
+    driver.pass(MINUTE);
+    let moving =
+        |it: &Driver| it.cluster.partitions.values().filter(|it| it.target.is_some()).count();
+    driver.coordinator = Coordinator::Missing;
+    driver.restart(Settings::default());
+    driver.pass(MINUTE);
+    assert_eq!(moving(&driver), 2);
+    let Ok(ClientResponse::State(state)) = driver.respond(ClientRequest::State) else {
+        panic!("no state")
+    };
+    assert!(state.waiting.contains("no coordinator"), "{state:?}");
+
+    driver.respond(ClientRequest::Stop).unwrap();
+    driver.pass(MINUTE);
+    assert_eq!(moving(&driver), 0);
+
+    driver.coordinator = Coordinator::Works;
+    driver.pass(MINUTE);
+    assert!(reason(&mut driver, task.id).starts_with("A client stopped it."));
+    assert_eq!((moving(&driver), driver.cluster.configs.len()), (0, 0));
 }

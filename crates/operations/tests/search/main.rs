@@ -66,6 +66,7 @@ fn scenario_from_environment_has_no_fault() {
             "crashes" => faults.crashes = number,
             "brokers" => faults.brokers = number,
             "lost_responses" => faults.lost_responses = number,
+            "coordinators" => faults.coordinators = number,
             "disks" => faults.disks = number,
             "stops" => faults.stops = number,
             "waiting_stops" => faults.waiting_stops = number,
@@ -131,6 +132,13 @@ fn stop_takes_effect_before_its_record() {
     removal_is_correct(2, true, faults, &[]);
     removal_is_correct(1, false, Faults { takeovers: 1, ..faults }, &[]);
     removal_is_correct(1, false, Faults { crashes: 1, ..faults }, &[]);
+    both_are_correct(2, faults);
+}
+
+#[test]
+fn stop_takes_effect_without_a_coordinator() {
+    let faults = Faults { coordinators: 2, stops: 1, ..Faults::default() };
+    removal_is_correct(1, true, faults, &[]);
     both_are_correct(2, faults);
 }
 

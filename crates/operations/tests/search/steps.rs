@@ -108,6 +108,11 @@ pub fn run(world: &mut World, slot: usize, time: Time, event: Event) {
     world.slots[slot] = it;
 }
 
+/// Whether an owner can take over and write.
+fn can_own(world: &World) -> bool {
+    world.has_coordinator && world.cluster.is_writable()
+}
+
 fn process_steps(world: &World, slot: usize, out: &mut Steps<'_>) {
     let scenario = out.scenario;
     let it = &world.slots[slot];
@@ -137,19 +142,19 @@ fn process_steps(world: &World, slot: usize, out: &mut Steps<'_>) {
             let may_look = it.process.is_owner()
                 || !owner_lives
                 || world.faults.takeovers > 0
-                || !world.cluster.is_writable();
+                || !can_own(world);
             if may_look {
                 look(world, slot, out);
             }
         }
         Pending::TakeOver => {
             let is_fair = !owner_lives || it.is_latest;
-            if !is_fair && world.faults.takeovers == 0 && world.cluster.is_writable() {
+            if !is_fair && world.faults.takeovers == 0 && can_own(world) {
                 return;
             }
             let mut next = world.clone();
             next.slots[slot].pending = Pending::Nothing;
-            let result = if world.cluster.is_writable() {
+            let result = if can_own(world) {
                 next.faults.takeovers -= u8::from(!is_fair);
                 for (index, other) in next.slots.iter_mut().enumerate() {
                     other.is_latest = index == slot;
@@ -212,7 +217,7 @@ fn write(world: &World, slot: usize, records: &[Record], out: &mut Steps<'_>) {
     let failure = Failure { why: "another process is the owner".to_owned() };
     let mut next = world.clone();
     next.slots[slot].pending = Pending::Nothing;
-    if !(it.is_latest || out.scenario.is_unfenced) || !world.cluster.is_writable() {
+    if !(it.is_latest || out.scenario.is_unfenced) || !can_own(world) {
         let result = WriteResult::Failed(failure);
         run(&mut next, slot, NOW, Event::Written(Waiter::Executor, result));
         return out.add(next, "cannot write", slot, true);
@@ -282,7 +287,8 @@ fn cluster_steps(world: &World, out: &mut Steps<'_>) {
             moved.on_second_disk.retain(|id| to.contains(id));
             moved.copying.retain(|id| to.contains(id));
             moved.replace_leader(&world.cluster.alive);
-            out.add(next, "a move ends", 0, true);
+            // Without a coordinator, a stop must not rely on this.
+            out.add(next, "a move ends", 0, world.has_coordinator);
         }
         for broker in it.copying.iter().filter(|id| works(id)) {
             let mut next = world.clone();
@@ -320,6 +326,12 @@ fn cluster_steps(world: &World, out: &mut Steps<'_>) {
                 out.add(next, "another administrator moves a partition", 0, false);
             }
         }
+    }
+    if world.faults.coordinators > 0 {
+        let mut next = world.clone();
+        next.faults.coordinators -= 1;
+        next.has_coordinator = !world.has_coordinator;
+        out.add(next, "the coordinator fails or returns", 0, false);
     }
     if world.faults.other_throttles > 0 {
         let mut next = world.clone();
@@ -370,6 +382,11 @@ fn overtake(world: &mut World, concerns: impl Fn(&KafkaRequest) -> bool) {
 /// The end that every run must be able to reach.
 pub fn is_good_end(scenario: &Scenario, world: &World) -> bool {
     let partitions = &world.cluster.partitions;
+    let is_still = partitions.values().all(|it| !matches!(it.target, Some((_, By::Balancer))));
+    if !world.has_coordinator {
+        let mut running = world.operations().filter(|(_, it)| !it.phase.is_final());
+        return is_still || !running.any(|(id, _)| world.client.stopped.contains(&id));
+    }
     // Another administrator's move to a dead broker blocks its partition until that person cancels it.
     let is_blocked = partitions.values().any(|it| {
         it.target.as_ref().is_some_and(|(to, by)| {
@@ -377,10 +394,7 @@ pub fn is_good_end(scenario: &Scenario, world: &World) -> bool {
         })
     });
     let needs_cordon = world.is_drained(scenario) && !world.cluster.has_new_broker;
-    let is_quiet = || {
-        partitions.values().all(|it| !matches!(it.target, Some((_, By::Balancer))))
-            && !world.cluster.has_own(|it| !(it.is_cordon() && needs_cordon))
-    };
+    let is_quiet = || is_still && !world.cluster.has_own(|it| !(it.is_cordon() && needs_cordon));
     is_blocked || world.client.index == scenario.operations.len() && is_quiet() && is_settled(world)
 }
 

@@ -32,6 +32,8 @@ pub fn walk(seed: u64) {
         waiting_stops: some(2),
         disks: some(2),
         new_brokers: 1,
+        // A run would end with the first failure.
+        coordinators: 0,
     };
     // A removed broker is deleted: nothing can be added after that.
     let mut operations: Vec<bool> = (0..1 + some(4)).map(|_| some(2) == 0).collect();

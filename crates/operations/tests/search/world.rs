@@ -152,6 +152,8 @@ pub struct Faults {
     pub brokers: u8,
     /// A disk of the broker that may die fails, with one replica.
     pub disks: u8,
+    /// The transaction coordinator fails or returns.
+    pub coordinators: u8,
     pub lost_responses: u8,
     pub stops: u8,
     /// Stops whose record waits for a frozen broker.
@@ -182,6 +184,8 @@ pub struct World {
     pub faults: Faults,
     /// See [`crate::faults::Fault::TargetNotRunning`].
     pub has_dead_target: bool,
+    /// Without it, only clients can write.
+    pub has_coordinator: bool,
 }
 
 /// What a run explores.
@@ -311,6 +315,7 @@ impl Scenario {
             },
             faults: self.faults,
             has_dead_target: false,
+            has_coordinator: true,
         }
     }
 
