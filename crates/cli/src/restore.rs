@@ -1,5 +1,6 @@
 //! `quorate restore`: create a new quorum from a backup.
 
+mod brokers;
 mod summary;
 
 use crate::args::{Parsed, command_config, flag, option, repeated};
@@ -67,6 +68,13 @@ pub fn command() -> Command {
                 "The number of this attempt, the same for all controllers and higher than that of an earlier one: the time in \
                  seconds since 1970 [default: now]",
             ),
+            repeated(
+                "broker-dir",
+                "DIR",
+                "The log directory of a stopped broker, or a copy of its __cluster_metadata-0. The newest one says where the replicas \
+                 are now, and which are in sync",
+            ),
+            flag("accept-loss", "Restore without --broker-dir, although brokers were running at the end of the backup"),
             stale_brokers::option(),
             crate::wall_clock::option(),
             repeated(
@@ -80,7 +88,7 @@ pub fn command() -> Command {
         ])
         .after_help(
             "Exit codes: 0 done, 1 failed, 2 wrong usage, 3 refused: a controller of the cluster is running, the backup is \
-             incomplete, the controllers would refuse each other, or a directory is in use or formatted already",
+             incomplete, records could be lost, the controllers would refuse each other, or a directory is in use or formatted already",
         )
 }
 
@@ -110,13 +118,14 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
             Some(other) => other.to_owned(),
             None => backup.cluster_id().to_owned(),
         };
-    let point = find(&backup, target)?;
+    let mut point = find(&backup, target)?;
+    brokers::add_logs(parsed, Path::new(from), backup.cluster_id(), &mut point)?;
     if backup.check_complete().is_err() {
         outln!(
             "WARNING: the end of this backup may be missing. Brokers that it shows as in sync may have fallen behind later.\n"
         );
     }
-    let corrections = corrections(parsed, attempt, point.newest())?;
+    let corrections = corrections(parsed, attempt, point.newest().0)?;
     let mut restored =
         point.restore(CounterMargins::of(attempt), &corrections).ok_or_else(|| {
             Failure::failed("the epoch in the backup is too close to the largest possible one")
@@ -133,7 +142,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
             unclean_topics(&restored.image, &election_rules(file)?);
     }
     out!("{}", summary::text(&restored));
-    if restored.backup_end.epoch > attempt.leader_epoch() {
+    if restored.newest_end.epoch > attempt.leader_epoch() {
         outln!(
             "\nWARNING: the backup's epoch is ahead of this machine's clock. Either the clock is behind, or recoveries or a hostile request \
              have raised the epoch. So two restores of this backup may get the same epoch. If \
@@ -160,12 +169,12 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
         if let Some(why) = parsed.value("config").and_then(|it| locked_out(it, &restored)) {
             outln!("\nWARNING: {why}");
         }
-        if let Some((file, config)) = &config {
-            let checks =
-                [new_voters(parsed, file, config, attempt).err(), check_directories(config).err()];
-            for failure in checks.into_iter().flatten() {
-                outln!("\nWithout --dry-run, this command would fail: {}", failure.message);
-            }
+        let of_file = config.iter().flat_map(|(file, config)| {
+            [new_voters(parsed, file, config, attempt).err(), check_directories(config).err()]
+        });
+        let of_brokers = brokers::check_places_are_known(parsed, &restored.consequences).err();
+        for failure in of_file.flatten().chain(of_brokers) {
+            outln!("\nWithout --dry-run, this command would fail: {}", failure.message);
         }
         // A dry run contacts nobody. It only checks that the real run could read this file.
         parsed.has("no-probe");
@@ -203,6 +212,8 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
              the file to that setting, and restore into an empty directory with --initial-controllers or --standalone"
         );
     }
+    check_directories(&config)?;
+    brokers::check_places_are_known(parsed, &restored.consequences)?;
     write(&restored, &config, &cluster_id, voters)?;
     let next = match is_alone {
         true => "It is the only voter. Do not restore another controller: that would be a second quorum. Add the others when \
@@ -441,7 +452,6 @@ fn write(
     let disk: Arc<dyn Disk> = Arc::new(FileDisk);
     let root = &config.metadata_dir;
     let metadata = root.join(METADATA_DIR);
-    check_directories(config)?;
     // It gives the directory to the owner of its parent. This command is often run by root, the controller is not.
     begin_restore(disk.as_ref(), root)?;
     let (snapshot_voters, version, static_voters) = match &voters {

@@ -106,7 +106,7 @@ fn stale_broker_does_not_lead_after_restore_or_recovery() {
         let (from, address) = (backup(&old), old.address.clone());
         let (node, _) = old.stop();
         let (file, dir) = (node.file(), node.dir().display().to_string());
-        let restore = ["restore", "--from", &from, "-c", &file, "--standalone"];
+        let restore = ["restore", "--from", &from, "-c", &file, "--standalone", "--accept-loss"];
         let recover = ["recover", &dir, "--ignore-majority", "--accept-loss", "--execute"];
         let command = if is_restore { &restore[..] } else { &recover[..] };
         let run = |stale| quorate(&[command, &["--stale-brokers", stale]].concat());

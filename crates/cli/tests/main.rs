@@ -32,6 +32,7 @@ mod quorum;
 mod recover;
 mod renewals;
 mod request_limit;
+mod restore_with_brokers;
 mod scram_quorum;
 mod secured;
 mod server;

@@ -74,6 +74,8 @@ fn lost_and_restored(name: &str, controller: Controller, is_static: bool) -> Tes
     let offset_text = offset.to_string();
     let mut restore =
         vec!["restore", "--from", &backup, "--config", &properties, "--offset", &offset_text];
+    let of_broker = cluster.broker(1).dir().display().to_string();
+    restore.extend(["--broker-dir", &of_broker]);
     if !is_static {
         restore.push("--standalone");
     }

@@ -412,7 +412,7 @@ fn a_backup_keeps_what_a_restore_may_want_and_no_more() -> TestResult<()> {
     let (to, file) = (to.display().to_string(), file.display().to_string());
     // The quorum still runs, so skip the check. This directory is never started.
     let restore = ["restore", "--from", &to, "--config", &file, "--standalone"];
-    quorum.quorate(&[&restore[..], &["--no-probe"]].concat())?.ok()?;
+    quorum.quorate(&[&restore[..], &["--no-probe", "--accept-loss"]].concat())?.ok()?;
     quorum.quorate(&["fsck", &target.display().to_string()])?.ok()?;
     quorum.finish()
 }

@@ -9,6 +9,8 @@
 //! * broker registrations. All are fenced, and the partitions are changed as fencing changes them.
 //! * the topics that brokers create for themselves.
 //!
+//! If a broker has a longer copy of the log, these come from its end instead.
+//!
 //! These numbers are raised:
 //!
 //! * the offset and epoch of the snapshot are far after the end of the backup. Brokers and old controllers then load
@@ -102,6 +104,8 @@ pub struct RestoreResult {
     pub target: OffsetAndEpoch,
     /// The backup's end.
     pub backup_end: OffsetAndEpoch,
+    /// The end of the backup, or of a broker's longer log.
+    pub newest_end: OffsetAndEpoch,
     /// The time of the last restored record.
     pub timestamp_ms: i64,
     /// The times around the target go backwards, so other targets are possible.
@@ -115,7 +119,9 @@ pub struct RestoreResult {
 /// The states at the target and at the backup's end.
 pub struct RestorePoint {
     target: Replica,
-    newest: Replica,
+    backed_up: Replica,
+    /// The newest copy of a broker, unless it is older than the backup.
+    of_broker: Option<(Image, OffsetAndEpoch)>,
     clock_fault: Option<ClockFault>,
 }
 
@@ -143,7 +149,7 @@ pub fn find(backup: &Backup, target: Target) -> Result<RestorePoint, ShadowError
         }
         Target::TimeMs(ms) => state_at_time(backup, ms)?,
     };
-    Ok(RestorePoint { target, newest, clock_fault })
+    Ok(RestorePoint { target, backed_up: newest, of_broker: None, clock_fault })
 }
 
 fn state_at_time(backup: &Backup, ms: i64) -> Result<(Replica, Option<ClockFault>), ShadowError> {
@@ -200,9 +206,22 @@ fn not_in_backup(backup: &Backup, why: String) -> ShadowError {
 }
 
 impl RestorePoint {
-    /// The metadata at the end of the backup.
-    pub fn newest(&self) -> &Image {
-        self.newest.image()
+    /// The metadata at the end of the backup, and that end.
+    pub fn end_of_backup(&self) -> (&Image, OffsetAndEpoch) {
+        (self.backed_up.image(), self.backed_up.end())
+    }
+
+    /// The newest known metadata, and the end of its log.
+    pub fn newest(&self) -> (&Image, OffsetAndEpoch) {
+        self.of_broker.as_ref().map_or(self.end_of_backup(), |(image, end)| (image, *end))
+    }
+
+    /// Adds the metadata at the end of a broker's copy of the same log. Only the newest one counts. Its last records may be
+    /// uncommitted, like those of a new leader.
+    pub fn add_brokers_log(&mut self, image: &Image, end: OffsetAndEpoch) {
+        if end >= self.newest().1 {
+            self.of_broker = Some((image.clone(), end));
+        }
     }
 
     /// Builds the new state. `None` if the quorum has no epochs left.
@@ -211,17 +230,21 @@ impl RestorePoint {
         margins: CounterMargins,
         corrections: &Corrections,
     ) -> Option<RestoreResult> {
-        let (then, now) = (self.target.image(), self.newest.image());
-        let (target, backup_end) = (self.target.end(), self.newest.end());
+        let (then, (now, newest_end)) = (self.target.image(), self.newest());
+        let (target, backup_end) = (self.target.end(), self.backed_up.end());
         let restored = image::build(then, now, margins, corrections);
         Some(RestoreResult {
-            id: snapshot_id(target, backup_end, margins, corrections)?,
+            id: snapshot_id(target, newest_end, margins, corrections)?,
+            newest_end,
             target,
             backup_end,
-            was_dynamic: self.newest.quorum().kraft_version.is_some_and(|it| it > 0),
+            was_dynamic: self.backed_up.quorum().kraft_version.is_some_and(|it| it > 0),
             clock_fault: self.clock_fault,
             timestamp_ms: self.target.timestamp_ms(),
-            consequences: consequences::of(&restored, now),
+            consequences: Consequences {
+                has_brokers_log: self.of_broker.is_some(),
+                ..consequences::of(&restored, now)
+            },
             image: restored.image,
         })
     }

@@ -21,6 +21,13 @@ pub fn text(restored: &RestoreResult) -> String {
         it.partitions,
         restored.id
     );
+    if it.has_brokers_log {
+        out += &format!(
+            "replicas and in-sync replicas as of {}, from --broker-dir. Give the same copy to each controller. To keep all other \
+             changes since the backup too, use `quorate recover` with that directory instead\n\n",
+            restored.newest_end
+        );
+    }
     out += "STOP ALL BROKERS before the restored quorum starts: one that runs on would delete the data of \
             topics that it no longer finds.\n\nwhat brokers and clients will notice\n";
     out += &changes(it);
@@ -100,7 +107,13 @@ fn changes(it: &Consequences) -> String {
 
 fn warnings(it: &Consequences) -> String {
     let mut out = stale_brokers::without_copy(&it.partitions_without_copy);
-    if !it.running_brokers.is_empty() {
+    if it.has_brokers_log && !it.running_brokers.is_empty() {
+        out += &format!(
+            "WARNING: the brokers {:?} were running at the end of the newest --broker-dir. If the quorum worked after that, add their \
+             directories too. Otherwise a replica that moved or fell behind later may lead, and the others delete what it lacks\n",
+            it.running_brokers
+        );
+    } else if !it.running_brokers.is_empty() {
         out += &format!(
             "WARNING: the brokers {:?} were running at the end of the backup. If one fell behind after that, or stopped while others \
              accepted records, it may lead, and the others delete what it lacks. Name it with --stale-brokers. If the old quorum still \
@@ -109,9 +122,9 @@ fn warnings(it: &Consequences) -> String {
         );
     }
     // Brokers that were stopped at the end of the backup may have run later.
-    if it.partitions > 0 {
+    if it.partitions > 0 && !it.has_brokers_log {
         out += "WARNING: a partition that was reassigned after the end of the backup may LOSE ALL ITS RECORDS: a former replica returns \
-                empty, and may lead. If the old quorum works, continue the backup first. If it is lost, prefer `quorate recover` with \
+                empty, and may lead. If the old quorum works, continue the backup first. If it is lost, use --broker-dir or `quorate recover` with \
                 the brokers' directories. They have the newer metadata, and delete it when they start with a restored quorum\n";
     }
     out += &crate::stale_brokers::unclean(&it.unclean_topics);

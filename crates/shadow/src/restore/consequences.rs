@@ -47,6 +47,8 @@ pub struct Consequences {
     pub other_changes: usize,
     /// Brokers that were not fenced at the end of the backup. ISRs may have changed after it.
     pub running_brokers: Vec<NodeId>,
+    /// Whether a broker's log takes the place of the backup's end.
+    pub has_brokers_log: bool,
     /// Brokers that must be restarted to register again.
     pub brokers: Vec<NodeId>,
     /// The number of restored topics.

@@ -1,0 +1,113 @@
+//! What brokers know of the time after the backup. Each has a copy of the metadata log, and replaces it when it follows a
+//! restored quorum.
+
+use crate::args::Parsed;
+use crate::failure::Failure;
+use quorate_base::{RECOVERY_EPOCH_GAP, RESTORE_OFFSET_MARGIN};
+use quorate_inspect::{
+    ImageAt, InspectOptions, Inspection, LogState, Relation, compare_logs, inspect,
+};
+use quorate_metadata::Image;
+use quorate_shadow::restore::{Consequences, RestorePoint};
+use quorate_storage::{LOCK, lock_holder};
+use std::path::Path;
+
+/// Gives `point` the newest metadata in the directories of `--broker-dir`, and prints what each one has.
+pub fn add_logs(
+    parsed: &Parsed,
+    from: &Path,
+    cluster_id: &str,
+    point: &mut RestorePoint,
+) -> Result<(), Failure> {
+    if !parsed.has("broker-dir") {
+        return Ok(());
+    }
+    let backup = inspect(&InspectOptions::of(from)).log;
+    for dir in parsed.values("broker-dir") {
+        let found = inspect(&InspectOptions::of(dir));
+        let usable = metadata(&found, cluster_id)
+            .and_then(|it| check_continues(&found.log, it, &backup, point).map(|()| it));
+        let ImageAt { image, at, .. } = usable.map_err(|why| Failure {
+            message: format!("refused, nothing was written: --broker-dir {dir} {why}"),
+            exit_code: 3,
+        })?;
+        outln!("{dir} has the metadata up to {at}");
+        point.add_brokers_log(image, *at);
+    }
+    Ok(())
+}
+
+/// The metadata at the end of a broker's log. An error continues a sentence that begins with the directory.
+fn metadata<'a>(found: &'a Inspection, cluster_id: &str) -> Result<&'a ImageAt, String> {
+    if found.root().is_some_and(|it| it.backup_of.is_some()) {
+        return Err("is a backup. Give the newest backup with --from".to_owned());
+    }
+    let of_meta = found.meta().map(|it| it.cluster_id.as_str());
+    if let Some(other) = of_meta.filter(|it| *it != cluster_id) {
+        return Err(format!("is of cluster {other}, but the backup is of cluster {cluster_id}"));
+    }
+    if let Some(holder) = found.root().and_then(|it| lock_holder(&it.path.join(LOCK)).ok()?) {
+        return Err(format!("is in use by {holder}. Stop all brokers first"));
+    }
+    if found.is_image_cut_short() {
+        return Err(
+            "has a damaged metadata log, as `quorate fsck` shows. Use the other brokers".to_owned()
+        );
+    }
+    found.log.image.as_ref().filter(|it| it.at.offset > 0).ok_or_else(|| {
+        "has no metadata log. Name the broker's metadata.log.dir, or else the first of its log.dirs".to_owned()
+    })
+}
+
+/// Fails unless the log is that of the backup's quorum.
+fn check_continues(
+    log: &LogState,
+    last: &ImageAt,
+    backup: &LogState,
+    point: &RestorePoint,
+) -> Result<(), String> {
+    let (backed_up, end) = point.end_of_backup();
+    if last.at.epoch.saturating_sub(end.epoch) >= RECOVERY_EPOCH_GAP
+        || last.at.offset.saturating_sub(end.offset) >= RESTORE_OFFSET_MARGIN / 2
+    {
+        return Err("has followed a quorum that was restored or recovered after this backup. `quorate recover` continues from \
+                    that state. To go back to the backup, leave --broker-dir out".to_owned());
+    }
+    let is_related = match compare_logs(backup, log) {
+        Relation::Copies => true,
+        Relation::Different(_) => false,
+        // The end of an older log may never have been committed.
+        Relation::Diverged(_) => last.at < end,
+        Relation::Incomparable => share_a_topic(backed_up, &last.image),
+    };
+    match is_related {
+        true => Ok(()),
+        false => {
+            Err("does not continue the backup's log. It may have followed another quorum"
+                .to_owned())
+        }
+    }
+}
+
+/// Topic ids are random.
+fn share_a_topic(one: &Image, other: &Image) -> bool {
+    one.topics.iter_by_name().any(|it| other.topics.by_id(it.id).is_some())
+}
+
+/// Refuses a restore that may elect a broker without the records, unless the user accepts that.
+pub fn check_places_are_known(parsed: &Parsed, it: &Consequences) -> Result<(), Failure> {
+    if parsed.has("accept-loss")
+        || it.has_brokers_log
+        || it.partitions == 0
+        || it.running_brokers.is_empty()
+    {
+        return Ok(());
+    }
+    let message = format!(
+        "refused, nothing was written: the brokers {:?} were running at the end of the backup, so replicas may have moved or fallen \
+         behind since. Their partitions could lose records. Add --broker-dir with the log directory of the broker that stopped last. \
+         If no broker has newer metadata, add --accept-loss",
+        it.running_brokers
+    );
+    Err(Failure { message, exit_code: 3 })
+}

@@ -1,0 +1,76 @@
+//! `restore --broker-dir`. A simulated broker has no disk, so the old controller's directory stands in for it.
+
+use crate::support::running::{self, Running};
+use crate::support::{Answer, Node, quorate};
+use quorate_base::NodeId;
+use quorate_client::{Connection, Options};
+use quorate_inspect::{InspectOptions, inspect};
+use quorate_protocol::messages::AlterPartitionReassignmentsRequest;
+use quorate_protocol::messages::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+/// A quorum with topic `t` on brokers 11 and 12, and its backup.
+fn backed_up() -> (Running, PathBuf) {
+    let old = running::alone(&["broker.session.timeout.ms=600000"]);
+    let _brokers = [old.broker(11, 1), old.broker(12, 1)];
+    old.create("t", &[11, 12]);
+    let to = old.node.dir().with_file_name("backup");
+    quorate(&["backup", "-b", &old.address, "--once", "--to", to.to_str().unwrap()])
+        .assert_out(0, "");
+    (old, to)
+}
+
+fn restore(from: &Path, node: &Node, brokers: &[&Path]) -> Answer {
+    let file = node.file();
+    let mut line = vec![
+        "restore",
+        "--from",
+        from.to_str().unwrap(),
+        "-c",
+        &file,
+        "--standalone",
+        "--no-probe",
+    ];
+    line.extend(brokers.iter().flat_map(|it| ["--broker-dir", it.to_str().unwrap()]));
+    quorate(&line)
+}
+
+#[test]
+fn replica_that_was_removed_after_the_backup_does_not_return() {
+    let (old, from) = backed_up();
+    let partitions = vec![ReassignablePartition { replicas: Some(vec![12]), ..Default::default() }];
+    let topics = vec![ReassignableTopic { name: "t".into(), partitions, ..Default::default() }];
+    let request = AlterPartitionReassignmentsRequest { topics, ..Default::default() };
+    Connection::connect(&old.address, Options::default()).unwrap().call(request).unwrap();
+    old.create("later", &[11]);
+    let (broker, _) = old.stop();
+
+    let new = Node::dynamic(1);
+    restore(&from, &new, &[]).assert_err(3, "Add --broker-dir");
+    assert!(!new.dir().exists());
+    restore(&from, &new, &[&broker.dir()]).assert_out(0, "when they start: later");
+    let image = inspect(&InspectOptions::of(new.dir())).log.image.unwrap().image;
+    let partition = image.topics.by_name("t").and_then(|it| image.topics.partition(it.id, 0));
+    assert_eq!(partition.unwrap().replicas(), [NodeId(12)]);
+
+    restore(&from, &Node::dynamic(1), &[&new.dir()]).assert_err(3, "was restored or recovered");
+}
+
+#[test]
+fn wrong_directory_of_a_broker_is_refused() {
+    let ((old, from), (other, _)) = (backed_up(), backed_up());
+    let new = Node::dynamic(1);
+    let refuses = |dir: &Path, why| restore(&from, &new, &[dir]).assert_err(3, why);
+    refuses(&old.node.dir(), "Stop all brokers");
+    refuses(&from, "is a backup");
+    refuses(&from.with_file_name("nothing"), "has no metadata log");
+    let (other, _) = other.stop();
+    refuses(&other.dir(), "another quorum");
+    let meta = other.dir().join("meta.properties");
+    fs::write(&meta, fs::read_to_string(&meta).unwrap().replace("cluster-A", "cluster-B")).unwrap();
+    refuses(&other.dir(), "is of cluster cluster-B");
+    assert!(!new.dir().exists());
+}
