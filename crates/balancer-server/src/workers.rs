@@ -324,7 +324,7 @@ fn plan(
     load: &SharedLoad,
     inputs: &Sender<Input>,
 ) {
-    match observer.observe_sizes() {
+    match observer.observe_for(&parameters.request) {
         Err(error) => {
             let refused = Refused::Unavailable { why: error.to_string() };
             tell(inputs, Input::Event(Event::Planned(number, Err(refused))));

@@ -9,14 +9,16 @@ use quorate_protocol::messages::MetadataRequest;
 use quorate_protocol::messages::metadata_request::MetadataRequestTopic;
 use std::collections::BTreeSet;
 
-/// Asks for each topic that only a disk has. It may also just have been created or deleted.
+/// For a removal, asks for each topic that only a disk has. It may also just have been created or deleted.
 pub(super) fn find(
     links: &mut BrokerLinks,
     state: &ClusterState,
+    request: &Request,
 ) -> Result<BTreeSet<String>, ClientError> {
     let on_disks = state.topics_on_disks().map(|(_, _, topic)| topic);
     let unknown = BTreeSet::from_iter(on_disks.filter(|it| !state.topics.contains_key(*it)));
-    if unknown.is_empty() {
+    if unknown.is_empty() || !matches!(request, Request::RemoveBrokers(_) | Request::RemoveDisks(_))
+    {
         return Ok(BTreeSet::new());
     }
     let named = |name: &str| MetadataRequestTopic { name: Some(name.into()), ..Default::default() };

@@ -88,8 +88,16 @@ impl Observer {
 
     /// Reads the current state of the cluster, with the size of each replica.
     pub fn observe_sizes(&mut self) -> Result<(ObservedCluster, ClusterState), ClientError> {
-        let (observed, mut state) = self.read(&BTreeSet::new(), |_| true)?;
-        state.hidden_topics = super::hidden_topics::find(&mut self.links, &state)?;
+        self.read(&BTreeSet::new(), |_| true)
+    }
+
+    /// Like [`Observer::observe_sizes`], with the hidden topics that matter for this request.
+    pub fn observe_for(
+        &mut self,
+        request: &quorate_balancer::Request,
+    ) -> Result<(ObservedCluster, ClusterState), ClientError> {
+        let (observed, mut state) = self.observe_sizes()?;
+        state.hidden_topics = super::hidden_topics::find(&mut self.links, &state, request)?;
         Ok((observed, state))
     }
 
