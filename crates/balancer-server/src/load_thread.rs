@@ -56,33 +56,32 @@ impl SharedLoad {
             {
                 let is_paused = controls.borrow().measuring_paused.is_some();
                 let now = u64::try_from(start.elapsed().as_millis()).unwrap_or(u64::MAX);
-                let mut is_measured = false;
-                if !is_paused {
-                    match measure(&mut cluster, &plans, Time::from_millis(now), keeps_history) {
-                        Ok(mut observation) => {
-                            if let Some(store) = &store {
-                                let topics = observation.cluster.topics.iter();
-                                let exist = topics.map(|it| it.name.as_str()).collect();
-                                store.keep(&mut history, cluster.load(), &exist, keeps_history);
-                            }
-                            observation.forecast_errors = history.errors();
-                            observation.compared = comparisons.as_ref().map(Comparisons::get);
-                            let measured = match is_predictive {
-                                true => cluster.load().at_peak(|topic, it| history.peak(topic, it)),
-                                false => cluster.load().clone(),
-                            };
-                            let measured = Arc::new(measured);
-                            *shared.lock().unwrap_or_else(PoisonError::into_inner) = measured;
-                            observed.send_replace(Some(Arc::new(observation)));
-                            is_measured = true;
+                let now = Time::from_millis(now);
+                let read = if is_paused { cluster.observe(now) } else { cluster.measure(now) };
+                let read = read.map_err(|error| error.to_string());
+                match read.and_then(|()| observation(&mut cluster, &plans, keeps_history)) {
+                    Ok(mut observation) => {
+                        if let Some(store) = store.as_ref().filter(|_| !is_paused) {
+                            let topics = observation.cluster.topics.iter();
+                            let exist = topics.map(|it| it.name.as_str()).collect();
+                            store.keep(&mut history, cluster.load(), &exist, keeps_history);
                         }
-                        Err(why) => tracing::warn!("The load was not measured: {why}"),
+                        observation.forecast_errors = history.errors();
+                        observation.compared = comparisons.as_ref().map(Comparisons::get);
+                        let measured = match is_predictive {
+                            true => cluster.load().at_peak(|topic, it| history.peak(topic, it)),
+                            false => cluster.load().clone(),
+                        };
+                        let measured = Arc::new(measured);
+                        *shared.lock().unwrap_or_else(PoisonError::into_inner) = measured;
+                        observed.send_replace(Some(Arc::new(observation)));
                     }
-                }
-                if !is_measured {
-                    cluster.forget_stopped();
-                    Arc::make_mut(&mut shared.lock().unwrap_or_else(PoisonError::into_inner))
-                        .forget_stopped();
+                    Err(why) => {
+                        tracing::warn!("The load was not measured: {why}");
+                        cluster.forget_stopped();
+                        Arc::make_mut(&mut shared.lock().unwrap_or_else(PoisonError::into_inner))
+                            .forget_stopped();
+                    }
                 }
                 if ended.recv_timeout(interval) != Err(RecvTimeoutError::Timeout) {
                     return;
@@ -178,13 +177,12 @@ fn read_first<T, E: std::fmt::Display>(
     }
 }
 
-fn measure(
+/// What the REST API and self-healing need of a cluster that was just read.
+fn observation(
     cluster: &mut LiveCluster,
     plans: &PlanSettings,
-    now: Time,
     keeps_own_topics: bool,
 ) -> Result<Observation, String> {
-    cluster.measure(now).map_err(|error| error.to_string())?;
     let (model, confidence) = cluster.model().map_err(|error| error.to_string())?;
     let min_in_sync = cluster.min_in_sync();
     if keeps_own_topics {

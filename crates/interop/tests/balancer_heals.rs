@@ -27,6 +27,9 @@ fn dead_broker_is_replaced_and_new_ones_filled() -> TestResult<()> {
     let mut balancer = Balancer::start(&cluster, "balancer", healing)?;
     balancer.await_api()?;
     ensure!(!partitions_on(&cluster, 4, 1)?.is_empty(), "broker 4 has nothing to lose");
+    // A pause stops only the measurement of the load. It ends with the restart below.
+    let paused = balancer.request("POST pause_sampling?json=true")?.body.to_string();
+    ensure!(paused.contains("paused"), "{paused}");
     cluster.broker(4).kill();
     await_empty(&cluster, 4).map_err(|it| Failure(format!("{it}\n{}", balancer.log())))?;
     cluster.await_topic(1, "orders", "has full ISRs", DEADLINE, |it| it.isr_is(2))?;

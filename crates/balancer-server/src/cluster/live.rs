@@ -47,6 +47,15 @@ impl LiveCluster {
 
     /// Reads replicas, disks and offsets. The load is known after the second call.
     pub fn measure(&mut self, now: Time) -> Result<(), ClientError> {
+        self.observe(now)?;
+        let sample = self.offsets.read(&mut self.links, &self.state, now);
+        self.meter.add(sample);
+        self.meter.set_cpu(self.cpu.read(&self.state));
+        Ok(())
+    }
+
+    /// Reads replicas and disks. The load stays as it is.
+    pub fn observe(&mut self, now: Time) -> Result<(), ClientError> {
         // The first request also returns the brokers' addresses.
         self.state = self.reader.read(&mut self.links)?;
         let brokers = self.links.brokers();
@@ -54,13 +63,18 @@ impl LiveCluster {
         let timeout = if is_known { super::OBSERVE_TIMEOUT } else { super::DISKS_TIMEOUT };
         self.reader.read_disks(&mut self.links, brokers, timeout);
         self.reader.add_disks(&mut self.state);
-        let sample = self.offsets.read(&mut self.links, &self.state, now);
-        self.meter.add(sample);
         self.meter.set_stopped(
+            now,
             self.state.brokers.iter().filter(|(_, it)| !it.is_alive).map(|(id, _)| *id),
         );
-        self.meter.set_cpu(self.cpu.read(&self.state));
         Ok(())
+    }
+
+    /// Fails if this request would call a broker or disk empty that has a topic which the user may not describe.
+    pub fn check_nothing_hidden(&mut self, request: &Request) -> Result<(), String> {
+        let hidden = super::hidden_topics::find(&mut self.links, &self.state, request);
+        self.state.hidden_topics = hidden.map_err(|error| error.to_string())?;
+        self.state.check_nothing_hidden(request)
     }
 
     /// See [`LoadMeter::forget_stopped`].

@@ -73,8 +73,10 @@ pub struct LoadMeter {
     rates: BTreeMap<String, BTreeMap<i32, Rates>>,
     /// The measured CPU usage of brokers.
     cpu: BTreeMap<NodeId, CpuUsage>,
-    /// The brokers that were not running at the last sample, each with the time of the first sample that showed this.
+    /// The brokers that were not running at the last observation, each with the time of the first one that showed this.
     stopped: BTreeMap<NodeId, Time>,
+    /// When `stopped` was set. That goes on while sampling is paused.
+    observed: Time,
 }
 
 impl LoadMeter {
@@ -102,20 +104,21 @@ impl LoadMeter {
         self.last = sample;
     }
 
-    /// Call this after each sample, with the brokers that were not running.
-    pub fn set_stopped(&mut self, brokers: impl Iterator<Item = NodeId>) {
-        let since = |id| self.stopped.get(&id).copied().unwrap_or(self.last.time);
+    /// Call this after each observation, with the brokers that were not running.
+    pub fn set_stopped(&mut self, now: Time, brokers: impl Iterator<Item = NodeId>) {
+        self.observed = now;
+        let since = |id| self.stopped.get(&id).copied().unwrap_or(now);
         self.stopped = brokers.map(|id| (id, since(id))).collect();
     }
 
-    /// Call this when a sample is skipped. Until the next sample, a stopped broker may start and stop again unnoticed.
+    /// Call this when an observation fails. Until the next one, a stopped broker may start and stop again unnoticed.
     pub fn forget_stopped(&mut self) {
         self.stopped.clear();
     }
 
-    /// For how long the samples have shown that a broker is not running.
+    /// For how long the observations have shown that a broker is not running.
     pub fn stopped_for(&self, broker: NodeId) -> Duration {
-        self.stopped.get(&broker).map_or(Duration::ZERO, |since| self.last.time.since(*since))
+        self.stopped.get(&broker).map_or(Duration::ZERO, |since| self.observed.since(*since))
     }
 
     /// Replaces the measured CPU usage of brokers.
@@ -238,6 +241,15 @@ mod tests {
         meter.add(sample(10, 0, 0));
         meter.add(sample(40, 4000, 0));
         assert!((meter.rates("t", 0).unwrap().written - 1000.0).abs() < 1.0);
+    }
+
+    #[test]
+    fn stopped_broker_is_timed_without_samples() {
+        let mut meter = LoadMeter::default();
+        for seconds in [10, 40] {
+            meter.set_stopped(Time::from_millis(seconds * 1000), [NodeId(1)].into_iter());
+        }
+        assert_eq!(meter.stopped_for(NodeId(1)), Duration::from_secs(30));
     }
 
     #[test]

@@ -254,11 +254,9 @@ fn input_with_stopped_broker(seconds: u64) -> PlanInput {
     input.observed = observed_cluster(&input.state);
     let meter = Arc::make_mut(&mut input.load);
     for seconds in [0, seconds] {
-        meter.add(crate::cluster::Sample {
-            time: quorate_base::Time::from_millis(seconds * 1000),
-            ..Default::default()
-        });
-        meter.set_stopped([NodeId(3)].into_iter());
+        let time = quorate_base::Time::from_millis(seconds * 1000);
+        meter.add(crate::cluster::Sample { time, ..Default::default() });
+        meter.set_stopped(time, [NodeId(3)].into_iter());
     }
     input
 }
@@ -522,4 +520,15 @@ fn replication_factor_does_not_depend_on_a_topic_without_a_leader() {
     let request = Request::ChangeReplication(vec![("a".to_owned(), 1)]);
     let moves = make_plan(input, &parameters(request)).unwrap().moves;
     assert!(!moves.is_empty() && moves.iter().all(|it| it.partition.topic == "a"), "{moves:?}");
+}
+
+#[test]
+fn removal_that_leaves_a_hidden_topic_is_refused() {
+    let mut input = input();
+    let disk =
+        DiskInfo { replicas: [("pay".into(), [(0, 1)].into())].into(), ..Default::default() };
+    input.state.brokers.get_mut(&NodeId(4)).unwrap().disks = Some(vec![disk]);
+    input.state.hidden_topics.insert("pay".into());
+    let refused = make_plan(input, &parameters(Request::RemoveBrokers(vec![NodeId(4)])));
+    assert!(matches!(refused, Err(Refused::Impossible { why }) if why.contains("topic pay")));
 }

@@ -43,7 +43,12 @@ pub fn read_cluster(
         );
     }
     let model = match wanted {
-        Some(wanted) => cluster.model_for(&wanted.request, &mut wanted.exclusions),
+        Some(wanted) => {
+            cluster
+                .check_nothing_hidden(&wanted.request)
+                .map_err(|why| Failure::failed(format!("no plan: {why}")))?;
+            cluster.model_for(&wanted.request, &mut wanted.exclusions)
+        }
         None => cluster.model(),
     };
     model.map_err(|error| Failure::failed(format!("the cluster cannot be planned: {error}")))
