@@ -132,8 +132,8 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
         })?;
     if matches!(target, Target::TimeMs(_)) && restored.target == restored.backup_end {
         outln!(
-            "WARNING: the backup holds nothing after --time, so all of it is restored, and no change is undone. \
-             --time is in UTC, and it is now {} there.\n",
+            "WARNING: the backup holds nothing after --time, so all of it is restored, and no change is undone that it has. \
+             Later ones are lost. --time is in UTC, and it is now {} there.\n",
             utc_text(wall_ms())
         );
     }
@@ -152,10 +152,11 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     if let Some(fault) = &restored.clock_fault {
         outln!("\n{}", clock_warning(fault, restored.target.offset));
     }
-    if let Some(warning) = config
+    let newer_log = config
         .as_ref()
-        .and_then(|it| crate::combined::newer_log_of_broker(&it.1, restored.backup_end))
-    {
+        .and_then(|it| crate::combined::newer_log_of_broker(&it.1, restored.backup_end));
+    let lacks_records = newer_log.is_some() || backup.check_complete().is_err();
+    if let Some(warning) = newer_log {
         outln!("\n{warning}");
     }
     if let Some(why) = quorate_ops::zookeeper::notices::before_rebuild(&restored.image) {
@@ -172,7 +173,8 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
         let of_file = config.iter().flat_map(|(file, config)| {
             [new_voters(parsed, file, config, attempt).err(), check_directories(config).err()]
         });
-        let of_brokers = brokers::check_places_are_known(parsed, &restored.consequences).err();
+        let of_brokers =
+            brokers::check_places_are_known(parsed, &restored.consequences, lacks_records).err();
         for failure in of_file.flatten().chain(of_brokers) {
             outln!("\nWithout --dry-run, this command would fail: {}", failure.message);
         }
@@ -213,7 +215,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
         );
     }
     check_directories(&config)?;
-    brokers::check_places_are_known(parsed, &restored.consequences)?;
+    brokers::check_places_are_known(parsed, &restored.consequences, lacks_records)?;
     write(&restored, &config, &cluster_id, voters)?;
     let next = match is_alone {
         true => "It is the only voter. Do not restore another controller: that would be a second quorum. Add the others when \

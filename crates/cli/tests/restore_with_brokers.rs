@@ -74,3 +74,16 @@ fn wrong_directory_of_a_broker_is_refused() {
     refuses(&other.dir(), "is of cluster cluster-B");
     assert!(!new.dir().exists());
 }
+
+#[test]
+fn log_that_is_older_than_the_backup_proves_nothing() {
+    let (old, from) = backed_up();
+    let copy = from.with_file_name("__cluster_metadata-0");
+    let segment = "00000000000000000000.log";
+    fs::create_dir(&copy).unwrap();
+    fs::copy(from.join("__cluster_metadata-0").join(segment), copy.join(segment)).unwrap();
+    old.create("later", &[11]);
+    quorate(&["backup", "-b", &old.address, "--once", "--to", from.to_str().unwrap()])
+        .assert_out(0, "");
+    restore(&from, &Node::dynamic(1), &[&copy]).assert_err(3, "Each --broker-dir is older");
+}

@@ -31,7 +31,12 @@ pub fn add_logs(
             message: format!("refused, nothing was written: --broker-dir {dir} {why}"),
             exit_code: 3,
         })?;
-        outln!("{dir} has the metadata up to {at}");
+        let unused = if *at < point.end_of_backup().1 {
+            ": older than the backup, so it is not used"
+        } else {
+            ""
+        };
+        outln!("{dir} has the metadata up to {at}{unused}");
         point.add_brokers_log(image, *at);
     }
     Ok(())
@@ -55,7 +60,8 @@ fn metadata<'a>(found: &'a Inspection, cluster_id: &str) -> Result<&'a ImageAt, 
         );
     }
     found.log.image.as_ref().filter(|it| it.at.offset > 0).ok_or_else(|| {
-        "has no metadata log. Name the broker's metadata.log.dir, or else the first of its log.dirs".to_owned()
+        "does not exist, or has no metadata log. Name the broker's metadata.log.dir, or else the first of its log.dirs. A copy \
+         must keep the name __cluster_metadata-0".to_owned()
     })
 }
 
@@ -71,14 +77,19 @@ fn check_continues(
         || last.at.offset.saturating_sub(end.offset) >= RESTORE_OFFSET_MARGIN / 2
     {
         return Err("has followed a quorum that was restored or recovered after this backup. `quorate recover` continues from \
-                    that state. To go back to the backup, leave --broker-dir out".to_owned());
+                    that state. To go back to the backup, leave this directory out. A partition that has moved since \
+                    then may lose its records".to_owned());
     }
     let is_related = match compare_logs(backup, log) {
         Relation::Copies => true,
         Relation::Different(_) => false,
         // The end of an older log may never have been committed.
         Relation::Diverged(_) => last.at < end,
-        Relation::Incomparable => share_a_topic(backed_up, &last.image),
+        Relation::Incomparable if share_a_topic(backed_up, &last.image) => true,
+        Relation::Incomparable => {
+            return Err("shares neither a record nor a topic with the backup's end. Leave it out"
+                .to_owned());
+        }
     };
     match is_related {
         true => Ok(()),
@@ -94,20 +105,28 @@ fn share_a_topic(one: &Image, other: &Image) -> bool {
     one.topics.iter_by_name().any(|it| other.topics.by_id(it.id).is_some())
 }
 
-/// Refuses a restore that may elect a broker without the records, unless the user accepts that.
-pub fn check_places_are_known(parsed: &Parsed, it: &Consequences) -> Result<(), Failure> {
-    if parsed.has("accept-loss")
-        || it.has_brokers_log
-        || it.partitions == 0
-        || it.running_brokers.is_empty()
-    {
+/// Refuses a restore that may elect a broker without the records, unless the user accepts that. `lacks_records`: the quorum is known
+/// to have written more than the backup has.
+pub fn check_places_are_known(
+    parsed: &Parsed,
+    it: &Consequences,
+    lacks_records: bool,
+) -> Result<(), Failure> {
+    if parsed.has("accept-loss") || it.has_brokers_log || it.partitions == 0 {
         return Ok(());
     }
+    let why = match &it.running_brokers[..] {
+        [] if lacks_records => "the backup lacks the end of the log".to_owned(),
+        [] => return Ok(()),
+        running => format!("the brokers {running:?} were running at the end of the backup"),
+    };
+    let remedy = match parsed.has("broker-dir") {
+        true => "Each --broker-dir is older than the backup. Add those of the other brokers",
+        false => "Add --broker-dir with the log directory of the broker that stopped last",
+    };
     let message = format!(
-        "refused, nothing was written: the brokers {:?} were running at the end of the backup, so replicas may have moved or fallen \
-         behind since. Their partitions could lose records. Add --broker-dir with the log directory of the broker that stopped last. \
-         If no broker has newer metadata, add --accept-loss",
-        it.running_brokers
+        "refused, nothing was written: {why}. If replicas have moved or fallen behind since, their partitions could lose records. \
+         {remedy}. If no broker has newer metadata, add --accept-loss. Name brokers that have lost a disk with --stale-brokers"
     );
     Err(Failure { message, exit_code: 3 })
 }

@@ -46,7 +46,7 @@ pub fn text(restored: &RestoreResult) -> String {
          before the brokers start, or these topics return empty\n\
          * leader epochs are raised, so consumers and followers see a new leader\n\
          * producer ids start after those in use; transactions and idempotent producers go on\n\
-         * feature levels are those of the backup's end: they never go down\n\
+         * feature levels are the newest known ones: they never go down\n\
          * old controllers must not start again: their cluster id and voters may look alike, but their log \
          is another\n",
         it.brokers
@@ -122,7 +122,10 @@ fn warnings(it: &Consequences) -> String {
         );
     }
     // Brokers that were stopped at the end of the backup may have run later.
-    if it.partitions > 0 && !it.has_brokers_log {
+    if it.has_brokers_log {
+        out += "WARNING: if brokers have run since --broker-dir was copied, also with an earlier restore, a partition that was \
+                reassigned meanwhile may lose all its records\n";
+    } else if it.partitions > 0 {
         out += "WARNING: a partition that was reassigned after the end of the backup may LOSE ALL ITS RECORDS: a former replica returns \
                 empty, and may lead. If the old quorum works, continue the backup first. If it is lost, use --broker-dir or `quorate recover` with \
                 the brokers' directories. They have the newer metadata, and delete it when they start with a restored quorum\n";

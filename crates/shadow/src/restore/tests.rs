@@ -301,7 +301,12 @@ fn only_the_newest_log_of_a_broker_counts() {
         let mut point =
             RestorePoint { backed_up: target.clone(), target, of_broker: None, clock_fault: None };
         for (offset, leader) in logs.iter().copied() {
-            let change = PartitionChangeRecord { topic_id: TOPIC, leader, ..Default::default() };
+            let change = PartitionChangeRecord {
+                topic_id: TOPIC,
+                partition_id: 0,
+                leader,
+                ..Default::default()
+            };
             point.add_brokers_log(&with(&cluster(), [change.into()]), end(offset));
         }
         let it = point
