@@ -89,7 +89,7 @@ pub(crate) fn cancel_moves(
 }
 
 /// Requests that cancel the moves of a stopping operation while no process can become the owner. Moves of the balancer's own
-/// topics go on: they may be the repair.
+/// topics go on: they may be the repair. So do those without a leader: an added replica may be the last one in sync.
 pub(crate) fn cancel_without_owner(
     cluster: &ObservedCluster,
     contents: &Contents,
@@ -98,6 +98,10 @@ pub(crate) fn cancel_without_owner(
         return Vec::new();
     };
     let mut requests = cancel_moves(cluster, owner, &BTreeSet::new());
-    requests.retain(|it| !matches!(it, KafkaRequest::CancelMove(it) if is_own_topic(it)));
+    let has_leader =
+        |it: &TopicPartition| cluster.partitions.get(it).is_some_and(|it| it.leader.is_some());
+    let is_safe = |it: &TopicPartition| has_leader(it) && !is_own_topic(it);
+    requests.retain(|it| matches!(it, KafkaRequest::CancelMove(it) if is_safe(it)));
+    requests.truncate(crate::run::REQUESTS_MAX);
     requests
 }

@@ -502,7 +502,11 @@ fn stop_cancels_moves_without_a_coordinator() {
     };
     assert!(state.waiting.contains("no coordinator"), "{state:?}");
 
+    let leader = driver.cluster.partitions.get_mut(&partition(0)).unwrap().leader.take();
     driver.respond(ClientRequest::Stop).unwrap();
+    driver.pass(MINUTE);
+    assert_eq!(moving(&driver), 1, "an offline partition is left alone");
+    driver.cluster.partitions.get_mut(&partition(0)).unwrap().leader = leader;
     driver.pass(MINUTE);
     assert_eq!(moving(&driver), 0);
 
