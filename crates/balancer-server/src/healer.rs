@@ -118,10 +118,12 @@ impl Healer {
 
     /// Requests the repair that is due, in the same way as any client.
     async fn repair(&mut self, now: Time, measured: f64, mut healing: Healing) {
-        if measured < MEASURED_MIN {
+        // The load from before a pause may be long gone.
+        let is_paused = self.controls.borrow().measuring_paused.is_some();
+        if measured < MEASURED_MIN || is_paused {
             healing.delays.retain(|kind, _| match kind {
                 // The load of partitions without a leader is never measured.
-                Kind::DeadBroker | Kind::DeadDisk => measured > 0.0,
+                Kind::DeadBroker | Kind::DeadDisk => measured > 0.0 || is_paused,
                 // No data moves.
                 _ => *kind == Kind::DemotedBroker,
             });
@@ -228,9 +230,17 @@ mod tests {
 
     /// The repair that the healer requests after an hour. Each problem comes with its age in minutes, the oldest first.
     async fn requested(problems: &[(Problem, u32)], measured: f64) -> Option<Request> {
+        requested_with(Controls::default(), problems, measured).await
+    }
+
+    async fn requested_with(
+        controls: Controls,
+        problems: &[(Problem, u32)],
+        measured: f64,
+    ) -> Option<Request> {
         let (requests, mut pending) = tokio::sync::mpsc::channel(1);
         let healing = Healing { delays: Kind::ALL.map(|it| (it, it.default_delay())).into() };
-        let (_changes, controls) = watch::channel(Controls::default());
+        let (_changes, controls) = watch::channel(controls);
         let (mut healer, _) =
             Healer::new(&Settings::new(Vec::new(), Options::default()), requests, controls);
         let mut findings = Vec::new();
@@ -276,6 +286,14 @@ mod tests {
         let dead = [(Problem::DeadBroker(NodeId(1)), 60)];
         assert_eq!(requested(&dead, 0.0).await, None);
         assert_eq!(requested(&dead, 0.1).await, Some(Request::FixOffline));
+    }
+
+    #[tokio::test]
+    async fn only_failures_are_repaired_during_a_pause() {
+        let paused = || Controls { measuring_paused: Some(String::new()), ..Controls::default() };
+        let (empty, dead) = (Problem::EmptyBroker(NodeId(1)), Problem::DeadBroker(NodeId(1)));
+        assert_eq!(requested_with(paused(), &[(empty, 60)], 1.0).await, None);
+        assert_eq!(requested_with(paused(), &[(dead, 60)], 0.0).await, Some(Request::FixOffline));
     }
 
     #[tokio::test]

@@ -208,7 +208,7 @@ impl Remote {
         moved(&state["ExecutorState"]).print();
         if state["MonitorState"]["state"] == "PAUSED" {
             outln!(
-                "sampling is paused: plans use the load from before the pause, until POST resume_sampling"
+                "sampling is paused: plans use an old load, and self-healing acts only on failures and demotions, until POST resume_sampling"
             );
         }
         let disabled = state["AnomalyDetectorState"]["disabledByRequest"].as_array();
