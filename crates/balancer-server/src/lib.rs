@@ -35,6 +35,7 @@ pub use comparisons::{Compared, ComparisonSettings};
 pub use direct::DirectClient;
 pub use healer::{Detected, Detections};
 pub use observation::{Controls, Observation, Observations};
+pub use own_replicas::OWN_TOPIC_PREFIX;
 pub use run::{run, serve};
 pub use settings::Settings;
 

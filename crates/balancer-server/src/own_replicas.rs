@@ -8,7 +8,8 @@ use quorate_base::NodeId;
 use quorate_operations::{PartitionMove, TopicPartition};
 use std::collections::BTreeMap;
 
-const PREFIX: &str = "__quorate_";
+/// The names of the balancer's own topics begin with this.
+pub const OWN_TOPIC_PREFIX: &str = "__quorate_";
 
 /// The balancer's own partitions whose number of replicas changes, with their replicas before the plan.
 #[derive(Debug, Default)]
@@ -21,7 +22,9 @@ impl Resized {
     pub fn new(state: &mut ClusterState, request: &Request, closed: &[NodeId]) -> Resized {
         let ClusterState { brokers, topics, .. } = state;
         let mut resized = Vec::new();
-        for (topic, info) in topics.iter_mut().filter(|(name, _)| name.starts_with(PREFIX)) {
+        for (topic, info) in
+            topics.iter_mut().filter(|(name, _)| name.starts_with(OWN_TOPIC_PREFIX))
+        {
             for (partition, it) in (0..).zip(&mut info.partitions).filter(|(_, it)| !it.is_moving())
             {
                 let before = it.replicas.clone();
@@ -94,7 +97,7 @@ impl Resized {
 
 /// Gives the balancer's topics the `min.insync.replicas` that fits their number of replicas. `now` has the present values.
 pub(crate) fn adapt_min_in_sync(cluster: &mut LiveCluster, now: &BTreeMap<String, usize>) {
-    for (topic, min) in now.iter().filter(|(name, _)| name.starts_with(PREFIX)) {
+    for (topic, min) in now.iter().filter(|(name, _)| name.starts_with(OWN_TOPIC_PREFIX)) {
         let partition = cluster.state().topics.get(topic).and_then(|it| it.partitions.first());
         let Some(wanted) = partition.and_then(|it| better_min_in_sync(it, *min)) else { continue };
         match cluster.set_min_in_sync(topic, wanted) {

@@ -16,7 +16,7 @@ use crate::args::{Parsed, command_config, flag, option, repeated, words};
 use crate::failure::Failure;
 use crate::shadow::arguments::Bootstrap;
 use clap::{Arg, Command};
-use quorate_balancer::{Cluster, Exclusions, Settings, plan};
+use quorate_balancer::{Cluster, Exclusions, Refusal, Settings, plan};
 use std::path::Path;
 
 /// Describes `quorate balance`.
@@ -283,7 +283,7 @@ fn make_plan(parsed: &Parsed) -> Result<(), Failure> {
         outln!("Brokers {cordoned:?} are cordoned and get nothing.");
     }
     let plan = plan(&cluster, &wanted.request, &wanted.exclusions, &wanted.settings)
-        .map_err(|refusal| Failure::failed(format!("no plan: {refusal}")))?;
+        .map_err(|refusal| no_plan(&refusal))?;
     if let Some(out) = parsed.value("out") {
         input::write_plan(Path::new(out), &cluster, &plan)?;
     }
@@ -293,4 +293,31 @@ fn make_plan(parsed: &Parsed) -> Result<(), Failure> {
     }
     out!("{}", report::report(&cluster, &plan, &wanted.settings));
     Ok(())
+}
+
+fn no_plan(refusal: &Refusal) -> Failure {
+    let advice = match refusal {
+        Refusal::TooFewBrokers { topic, .. }
+            if topic.starts_with(quorate_balancer_server::OWN_TOPIC_PREFIX) =>
+        {
+            ". That topic is the balancer's own: `quorate balance run` gives it fewer replicas"
+        }
+        _ => "",
+    };
+    Failure::failed(format!("no plan: {refusal}{advice}"))
+}
+
+#[cfg(test)]
+#[test]
+fn refusal_for_an_own_topic_names_the_way_out() {
+    let names_run = |topic: &str| {
+        let refusal = Refusal::TooFewBrokers {
+            topic: topic.into(),
+            replicas: 3,
+            brokers: 2,
+            fits: Vec::new(),
+        };
+        no_plan(&refusal).message.contains("balance run")
+    };
+    assert_eq!([quorate_operations::OPERATIONS_TOPIC, "orders"].map(names_run), [true, false]);
 }
