@@ -57,6 +57,11 @@ fn login_settings(purpose: Purpose) -> impl Iterator<Item = (&'static str, Strin
     trust_store_settings(purpose).into_iter().chain([("ssl.client.auth", "required".to_owned())])
 }
 
+/// The settings of a listener that only the cluster's own processes use.
+pub fn internal_settings() -> Vec<(&'static str, String)> {
+    key_store_settings().into_iter().chain(login_settings(Purpose::Cluster)).collect()
+}
+
 /// A pod's volume with a Secret, and its mount.
 pub fn secret_volume(name: &str, secret: &str, path: &str) -> (Value, Value) {
     let volume = json!({ "name": name, "secret": { "secretName": secret, "defaultMode": 0o440 } });
@@ -111,12 +116,10 @@ impl ClusterSpec<'_> {
             let name = |setting| format!("listener.name.{}.{setting}", listener.to_lowercase());
             all.extend(settings.into_iter().map(|(key, value)| (name(key), value)));
         };
-        let internal =
-            || key_store_settings().into_iter().chain(login_settings(Purpose::Cluster)).collect();
         // A broker connects to the controllers with the settings of their listener.
-        add(CONTROLLER_LISTENER, internal());
+        add(CONTROLLER_LISTENER, internal_settings());
         if roles.is_broker {
-            add(REPLICATION_LISTENER, internal());
+            add(REPLICATION_LISTENER, internal_settings());
             self.listeners().for_each(|it| add(&it.kafka_name(), it.settings()));
         }
         if has_authorizer(self.kafka) {

@@ -1,13 +1,15 @@
 //! Keeps the settings in `spec.kafka.config` from changing or hiding the operator's own.
 
 use crate::properties::{CONTROLLER_LISTENER, REPLICATION_LISTENER};
+use crate::security::internal_settings;
 use quorate_config::table::{TOPIC, find_in_kafka, is_ignored};
 use quorate_config::{Limit, Properties, ServerConfig, Setting};
+use quorate_security::tls::supports_cipher_suite;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
 /// Settings that the operator chooses, or that would move a node's identity or data, or would lock the operator out.
-const RESERVED: [&str; 18] = [
+const RESERVED: [&str; 19] = [
     "advertised.listeners",
     "authorizer.class.name",
     "broker.id",
@@ -24,6 +26,7 @@ const RESERVED: [&str; 18] = [
     "metadata.log.dir",
     "node.id",
     "process.roles",
+    "quorate.controller.principals",
     "ssl.endpoint.identification.algorithm",
     "ssl.principal.mapping.rules",
 ];
@@ -49,7 +52,9 @@ pub fn invalid_value(settings: &BTreeMap<String, String>, has_quorate: bool) -> 
     /// The message has the value.
     const CHARACTERS_MAX: usize = 500;
     let for_kafka = settings.iter().find_map(|(name, value)| refusal_of_kafka(name, value));
-    let for_all = for_kafka.or_else(|| unusable_cipher_suites(settings));
+    let for_all = for_kafka
+        .or_else(|| unusable_protocols(settings))
+        .or_else(|| unusable_cipher_suites(settings));
     let why = for_all.or_else(|| has_quorate.then(|| check_for_quorate(settings))?.err())?;
     Some(why.chars().take(CHARACTERS_MAX).collect())
 }
@@ -64,6 +69,19 @@ fn refusal_of_kafka(name: &str, value: &str) -> Option<String> {
     Setting { limit: words.unwrap_or(Limit::None), ..*setting }.check(value).err()
 }
 
+/// Java refuses a list with an unknown name, and the operator needs one of the first two.
+fn unusable_protocols(settings: &BTreeMap<String, String>) -> Option<String> {
+    const KNOWN: [&str; 6] = ["TLSv1.3", "TLSv1.2", "TLSv1.1", "TLSv1", "SSLv3", "SSLv2Hello"];
+    let list = settings
+        .get("ssl.enabled.protocols")
+        .filter(|it| !it.trim().is_empty() && !it.contains("${"))?;
+    let names = || list.split(',').map(str::trim);
+    let works = names().all(|it| KNOWN.contains(&it)) && names().any(|it| KNOWN[..2].contains(&it));
+    (!works).then(|| {
+        format!("ssl.enabled.protocols: expected TLSv1.2, TLSv1.3 or both, but found {list}")
+    })
+}
+
 /// Strimzi's certificates have RSA keys. An adopted cluster would fail only at their renewal.
 fn unusable_cipher_suites(settings: &BTreeMap<String, String>) -> Option<String> {
     let get =
@@ -74,9 +92,12 @@ fn unusable_cipher_suites(settings: &BTreeMap<String, String>) -> Option<String>
         true => suite.contains("ECDHE_ECDSA") && is_enabled("TLSv1.2"),
         false => suite.contains("TLS_") && is_enabled("TLSv1.3"),
     };
-    let why = "ssl.cipher.suites and ssl.enabled.protocols allow no ECDSA key, which this operator's certificates have. Add \
+    let why = "ssl.cipher.suites and ssl.enabled.protocols allow no suite that this operator supports with its ECDSA keys. Add \
                TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384 for TLSv1.2, or TLS_AES_256_GCM_SHA384 for TLSv1.3";
-    (!get("ssl.cipher.suites")?.split(',').any(works)).then(|| why.to_owned())
+    // The operator itself connects to each node.
+    let mut suites =
+        get("ssl.cipher.suites")?.split(',').filter(|it| supports_cipher_suite(it.trim()));
+    (!suites.any(works)).then(|| why.to_owned())
 }
 
 /// Why these settings could lock out nodes and the operator at Kafka's controllers. Nobody could then take a stored value back.
@@ -99,11 +120,15 @@ pub fn too_few_connections(settings: &BTreeMap<String, String>) -> Option<String
 fn check_for_quorate(settings: &BTreeMap<String, String>) -> Result<(), String> {
     /// Stands for the operator's own settings.
     const OWN: &str = "process.roles=controller\nnode.id=1\nlog.dirs=/data\nlisteners=OWN://localhost:9090\ncontroller.listener.names=OWN\n\
-                       controller.quorum.bootstrap.servers=localhost:9090\nlistener.security.protocol.map=OWN:PLAINTEXT\n\
+                       controller.quorum.bootstrap.servers=localhost:9090\nlistener.security.protocol.map=OWN:SSL\n\
                        authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n";
     let read = settings.iter().filter(|(name, _)| !is_ignored(name));
     let text =
         String::from_iter(read.map(|(name, value)| format!("{name}={}\n", escape(value)))) + OWN;
+    let tls = internal_settings()
+        .into_iter()
+        .map(|(name, it)| format!("listener.name.own.{name}={it}\n"));
+    let text = text + &String::from_iter(tls);
     let file =
         Properties::parse(text.as_bytes(), "the controllers' file").map_err(|it| it.to_string())?;
     ServerConfig::from_properties(&file).map(drop).map_err(|it| it.to_string())
@@ -171,6 +196,10 @@ mod tests {
             ("listener.name.tls-9093.max.connections", "10", [false, false]),
             ("log.cleanup.policy", "compacted", [true, true]),
             ("log.retention.ms", "${env:TIME}", [false, true]),
+            ("ssl.enabled.protocols", "TLSv1.3, TLSv1.1", [false, false]),
+            ("ssl.enabled.protocols", "TLSv1.3,TLS1.2", [true, true]),
+            ("ssl.cipher.suites", "TLS_ECDHE_ECDSA_WITH_AES_256_CBC_SHA384", [true, true]),
+            ("ssl.engine.factory.class", "a.B", [false, true]),
             ("config.providers", "env", [false, true]),
             ("quorate.audit.enable", "yes", [false, true]),
         ] {
@@ -243,13 +272,14 @@ mod tests {
             "a": "x\\",
             "b": "x\nsuper.users=User:ü",
             "metadata.log.dir": "/",
+            "quorate.controller.principals": "User:x",
             "authorizer.class.name": "x",
             "listener.name.controlplane-9090.ssl.principal.mapping.rules": "RULE:.*/x/",
             "super.users User:x": "",
             "super\\u002eusers": "User:x",
         });
         let kafka = json!({ "kafka": { "config": config } });
-        assert_eq!(ignored(&kafka).count(), 5);
+        assert_eq!(ignored(&kafka).count(), 6);
         let lines =
             settings(&kafka).into_iter().map(|(key, it)| format!("{key}={}\n", escape(&it)));
         let file = Properties::parse(lines.collect::<String>().as_bytes(), "file").unwrap();

@@ -160,19 +160,30 @@ pub fn expires_seconds(chain: &[CertificateDer<'static>], settings: &TlsSettings
     crate::expiry::expires_seconds(chain, &trusted.unwrap_or_default())
 }
 
+/// Java's TLS_AES_… is TLS13_AES_… in rustls.
+fn as_in_java(suite: &str) -> String {
+    suite.replacen("TLS13_", "TLS_", 1)
+}
+
+fn name_of(suite: &rustls::SupportedCipherSuite) -> String {
+    as_in_java(&format!("{:?}", suite.suite()))
+}
+
+/// Whether Quorate supports the cipher suite that has this name in Java.
+pub fn supports_cipher_suite(name: &str) -> bool {
+    ring::default_provider().cipher_suites.iter().any(|it| name_of(it) == name)
+}
+
 fn provider(settings: &TlsSettings) -> Result<Arc<CryptoProvider>, TlsError> {
     let mut provider = ring::default_provider();
     if !settings.cipher_suites.is_empty() {
-        // Java's TLS_AES_… is TLS13_AES_… in rustls.
-        let plain = |name: &str| name.replacen("TLS13_", "TLS_", 1);
         let all = provider.cipher_suites.clone();
         provider.cipher_suites.retain(|suite| {
-            let name = plain(&format!("{:?}", suite.suite()));
-            settings.cipher_suites.iter().any(|wanted| plain(wanted) == name)
+            let name = name_of(suite);
+            settings.cipher_suites.iter().any(|wanted| as_in_java(wanted) == name)
         });
         if provider.cipher_suites.is_empty() {
-            let names: Vec<_> =
-                all.iter().map(|suite| plain(&format!("{:?}", suite.suite()))).collect();
+            let names: Vec<_> = all.iter().map(name_of).collect();
             return Err(TlsError::NoCipherSuite(names.join(", ")));
         }
     }
