@@ -94,7 +94,9 @@ fn read(object: &DynamicObject) -> KafkaTopic {
         settings.filter(|(name, it)| !it.is_null() && !THROTTLE_SETTINGS.contains(&name.as_str()));
     KafkaTopic {
         entity: entity(Kind::KafkaTopic, object),
-        is_unmanaged: annotation(object, "strimzi.io/managed") == Some("false"),
+        // A mistyped "false" must not cost the topic.
+        is_unmanaged: annotation(object, "strimzi.io/managed")
+            .is_some_and(|it| !it.eq_ignore_ascii_case("true")),
         id: object.data["status"]["topicId"].as_str().and_then(|it| it.parse().ok()),
         topic: spec["topicName"].as_str().map_or_else(|| object.name_any(), str::to_owned),
         // Kafka refuses the largest number. Without a number it would use its default.
@@ -164,4 +166,15 @@ fn send(admin: &mut Admin, topic: KafkaTopic, request: TopicRequest) -> Result<(
             })
         }
     }
+}
+
+#[cfg(test)]
+#[test]
+fn annotated_topic_is_managed_only_with_true() {
+    let is_unmanaged = |value| {
+        let object =
+            serde_json::json!({ "metadata": { "annotations": { "strimzi.io/managed": value } } });
+        read(&serde_json::from_value(object).unwrap()).is_unmanaged
+    };
+    assert_eq!(["false", "False", "no", "True"].map(is_unmanaged), [true, true, true, false]);
 }
