@@ -153,6 +153,13 @@ impl ClusterSpec<'_> {
         Some(Identity { secret: name.clone(), stem: name, common_name, hosts })
     }
 
+    /// Whether the certificates still have to change to a new key of the cluster's authority.
+    pub fn has_new_authority(&self) -> bool {
+        let own = Identity::operator(self.name).certificate(self.secrets);
+        let authority = Purpose::Cluster.load(self.name, self.kafka, self.secrets).ok();
+        own.zip(authority).is_some_and(|(own, it)| !own.is_issued_by(&it.certificate))
+    }
+
     /// Whether every node runs with the Secrets as they are now.
     fn is_rolled(&self) -> bool {
         let is_current = |id| self.seen.pods.get(&id).is_some_and(|it| it.is_current);
@@ -368,6 +375,7 @@ mod tests {
                 assert_eq!(after.trusted(Purpose::Cluster).len(), trusted);
                 let due = after.due_secrets(86_400).unwrap();
                 assert_eq!(due.len(), written);
+                assert_eq!(after.has_new_authority(), written == 5);
                 secrets.extend(due.into_iter().map(|it| (it.name.clone(), it.into_secret(None))));
                 before = now;
             }

@@ -256,6 +256,7 @@ async fn own_objects(place: &Place, snapshot: &mut Snapshot, now: Now) -> Result
     let formatted_id = snapshot.spec(place).id_of_claims(&snapshot.claims);
     snapshot.formatted_id = formatted_id.filter(|_| snapshot.seen.leftovers.is_empty());
     snapshot.seen.inherits_id = snapshot.spec(place).inherits_id();
+    snapshot.seen.has_new_authority = snapshot.spec(place).has_new_authority();
     // The next comparisons need to know which nodes have a pod.
     snapshot.seen.pods = snapshot.pods.nodes.keys().map(|id| (*id, Default::default())).collect();
     exposure::observe(place, snapshot, &services, &maps).await?;

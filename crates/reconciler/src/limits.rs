@@ -19,10 +19,25 @@ const QUEUE_BYTES_MAX: usize = 512 * 1024;
 const GROWN_BYTES_MAX: usize = 640 * 1024;
 
 /// Why a pool gets no new nodes.
-pub(crate) fn no_new_nodes(pool: &NodePool) -> Option<Warning> {
+pub(crate) fn no_new_nodes(seen: &Observed, pool: &NodePool) -> Option<Warning> {
     if pool.shape.roles == Roles::default() && pool.wanted() > pool.status.node_ids.len() {
         let message = "The pool gets no new nodes, because spec.roles is empty. Name a role.";
         return Some(Warning { reason: Reason::InvalidSpec, message: message.to_owned() });
+    }
+    // A new node can get only a certificate from the new key. It would fall out of sync, and block the others' restarts.
+    let outdated =
+        seen.pods.iter().filter(|(_, it)| it.is_ready && !it.is_current).map(|(id, _)| id);
+    let grows = pool.wanted() > pool.status.node_ids.len();
+    if seen.has_new_authority
+        && grows
+        && seen.metadata.is_some()
+        && outdated.clone().next().is_some()
+    {
+        let message = format!(
+            "The pool gets new nodes after the restart of nodes [{}], which may not trust the new key of the cluster's CA yet.",
+            crate::request::join(outdated)
+        );
+        return Some(Warning { reason: Reason::RollingRestart, message });
     }
     (pool.wanted() > REPLICAS_MAX).then(|| Warning {
         reason: Reason::InvalidSpec,
@@ -113,4 +128,26 @@ fn shared_node(seen: &Observed) -> Option<String> {
         let other = owners.insert(id, pool)?;
         Some(format!("the pools {other} and {pool} both list node {id}"))
     })
+}
+
+#[cfg(test)]
+#[test]
+fn new_node_waits_until_running_ones_trust_its_authority() {
+    let nodes = |has_new_authority, is_ready, is_current| {
+        let mut seen = Observed {
+            has_new_authority,
+            metadata: Some(Default::default()),
+            ..Observed::default()
+        };
+        let id = quorate_base::NodeId(0);
+        seen.pods.insert(id, crate::Pod { is_ready, is_current, ..Default::default() });
+        let pool = seen.pools.entry("b".to_owned()).or_default();
+        (pool.replicas, pool.shape.roles.is_broker, pool.status.node_ids) = (2, true, [id].into());
+        crate::pools::statuses(&seen)["b"].node_ids.len()
+    };
+    assert_eq!(nodes(true, true, false), 1);
+    assert_eq!(
+        [nodes(false, true, false), nodes(true, false, false), nodes(true, true, true)],
+        [2; 3]
+    );
 }

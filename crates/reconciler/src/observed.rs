@@ -47,6 +47,8 @@ pub struct Observed {
     pub pool_claims: BTreeSet<(String, NodeId)>,
     /// Whether new volumes get the cluster id of an earlier `Kafka` resource. It comes from claims or from the status.
     pub inherits_id: bool,
+    /// Whether the cluster's CA has a new key that is not in use yet. Only current pods are sure to trust it.
+    pub has_new_authority: bool,
     /// Objects of an earlier `Kafka` resource with this name, such as `Pod a-b-0`. Kubernetes is about to delete them.
     pub leftovers: Vec<String>,
     /// The claims that are not being deleted: the node, and the name of the volume.
