@@ -199,7 +199,7 @@ mod tests {
             ("ssl.enabled.protocols", "TLSv1.3, TLSv1.1", [false, false]),
             ("ssl.enabled.protocols", "TLSv1.3,TLS1.2", [true, true]),
             ("ssl.cipher.suites", "TLS_ECDHE_ECDSA_WITH_AES_256_CBC_SHA384", [true, true]),
-            ("ssl.engine.factory.class", "a.B", [false, true]),
+            ("ssl.enabled.protocols", "${env:TLS}", [false, true]),
             ("config.providers", "env", [false, true]),
             ("quorate.audit.enable", "yes", [false, true]),
         ] {
