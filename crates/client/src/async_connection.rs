@@ -37,7 +37,7 @@ impl AsyncConnection {
         let stream: Box<dyn AsyncStream> = match &options.security.tls {
             None => Box::new(stream),
             Some(tls) => {
-                let name = server_name(address);
+                let name = server_name(options.name_for(address));
                 let secured =
                     async { TlsConnector::from(tls.held()).connect(name?, Yielding(stream)).await };
                 Box::new(secured.await.map_err(|error| ClientError::of_stream(address, error))?)

@@ -28,8 +28,17 @@ pub struct Options {
     pub reuses_lookups: bool,
     /// If set, each new connection to a broker asks for its cluster id.
     pub one_cluster: Option<Arc<OneCluster>>,
+    /// The name that each server's certificate must have. `None`: the host of its address.
+    pub server_name: Option<String>,
     /// TLS and login; all connections of a process share it.
     pub security: Arc<ClientSecurity>,
+}
+
+impl Options {
+    /// What the certificate at this address must name.
+    pub(crate) fn name_for<'a>(&'a self, address: &'a str) -> &'a str {
+        self.server_name.as_deref().unwrap_or(address)
+    }
 }
 
 impl Default for Options {
@@ -41,6 +50,7 @@ impl Default for Options {
             response_max_bytes: 100 * 1024 * 1024,
             reuses_lookups: false,
             one_cluster: None,
+            server_name: None,
             security: ClientSecurity::plaintext(),
         }
     }
@@ -139,19 +149,21 @@ impl Connection {
         let socket = Stream::dial(address, at, &options)?;
         let stream = match &options.security.tls {
             None => Stream::Plain(socket),
-            Some(tls) => Stream::secure(socket, address, tls.current()).map_err(|source| {
-                let address = address.to_owned();
-                match tls_fault(&source, &address) {
-                    Some(why) => ClientError::Tls { address, why },
-                    None if source.kind() == ErrorKind::TimedOut => {
-                        ClientError::Io { address, source }
+            Some(tls) => Stream::secure(socket, options.name_for(address), tls.current()).map_err(
+                |source| {
+                    let address = address.to_owned();
+                    match tls_fault(&source, &address) {
+                        Some(why) => ClientError::Tls { address, why },
+                        None if source.kind() == ErrorKind::TimedOut => {
+                            ClientError::Io { address, source }
+                        }
+                        None => {
+                            let error = ClientError::Io { address: address.clone(), source };
+                            diagnosis::within_handshake(&address, at, &options, error)
+                        }
                     }
-                    None => {
-                        let error = ClientError::Io { address: address.clone(), source };
-                        diagnosis::within_handshake(&address, at, &options, error)
-                    }
-                }
-            })?,
+                },
+            )?,
         };
         let session = Session::new(address, options, ClientSecurity::begin_login, Instant::now())?;
         Ok(Connection { stream, at, session, is_served: false })

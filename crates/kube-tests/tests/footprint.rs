@@ -44,7 +44,7 @@ impl Controller {
         parameters.distinguished_name.push(DnType::CommonName, "authority");
         parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let authority = [parameters.self_signed(&key)?.pem(), key.serialize_pem()];
-        let own = CertificateParams::new(["127.0.0.1".to_owned()])?;
+        let own = CertificateParams::new(["127.0.0.1", "*.default.svc"].map(str::to_owned))?;
         let own = own.signed_by(&own_key, &Issuer::new(parameters, key))?;
         std::fs::write(folder.join("own.pem"), own_key.serialize_pem() + &own.pem())?;
         let (plain, tls_port) = (format!("127.0.0.1:{}", free_port()), free_port());

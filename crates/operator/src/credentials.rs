@@ -2,7 +2,7 @@
 
 use crate::authority::Purpose;
 use crate::identities::{
-    BALANCER_USER, Identity, balancer_name, balancer_password, trust_bundle, trusted,
+    BALANCER_USER, Identity, balancer_name, balancer_password, nodes_service, trust_bundle, trusted,
 };
 use crate::objects::hash;
 use crate::secrets::Secrets;
@@ -39,7 +39,7 @@ pub struct BalancerLogin {
 
 impl Credentials {
     /// Reads them from the cluster's Secrets.
-    pub fn read(cluster: &str, secrets: &Secrets) -> Result<Credentials, String> {
+    pub fn read(cluster: &str, namespace: &str, secrets: &Secrets) -> Result<Credentials, String> {
         let identity = Identity::operator(cluster);
         let (Some([certificate, key]), Some(trusted)) =
             (identity.files(secrets), trusted(cluster, Purpose::Cluster, secrets))
@@ -49,11 +49,12 @@ impl Credentials {
         };
         let certificates = certificate.to_owned();
         let keys = Some(StoreSource::Inline { certificates, key: Some(Secret::new(key)) });
-        // The operator uses the addresses of pods, which no certificate has.
-        let tls = Some(TlsSettings { keys, verifies_names: false, ..trusting(trusted) });
+        let tls = Some(TlsSettings { keys, ..trusting(trusted) });
         let settings = OutgoingSettings { protocol: Protocol::Ssl, tls, sasl: None };
         let options = Options {
             client_id: "quorate-operator".to_owned(),
+            // Another cluster with the same authority may get the address of a lost pod.
+            server_name: Some(format!("{}.{namespace}.svc", nodes_service(cluster))),
             connect_timeout: Duration::from_secs(2),
             request_timeout: Duration::from_secs(10),
             security: Arc::new(ClientSecurity::load(&settings)?),
@@ -65,13 +66,13 @@ impl Credentials {
 
 impl BalancerLogin {
     /// Reads it from the cluster's Secrets. `None`: they do not have it.
-    pub fn read(cluster: &str, secrets: &Secrets) -> Option<BalancerLogin> {
+    pub fn read(cluster: &str, namespace: &str, secrets: &Secrets) -> Option<BalancerLogin> {
         let password = balancer_password(cluster, BALANCER_USER, secrets)?;
         let login = STANDARD.encode(format!("{BALANCER_USER}:{password}"));
         let settings = trusting(trusted(cluster, Purpose::Cluster, secrets)?);
         Some(BalancerLogin {
             tls: tls::client(&settings).ok()?.config,
-            name: balancer_name(cluster).try_into().ok()?,
+            name: format!("{}.{namespace}.svc", balancer_name(cluster)).try_into().ok()?,
             authorization: Secret::new(format!("Basic {login}")),
         })
     }
@@ -81,4 +82,30 @@ impl BalancerLogin {
 fn trusting(certificates: &str) -> TlsSettings {
     let trust = Some(StoreSource::Inline { certificates: certificates.to_owned(), key: None });
     TlsSettings { trust, ..TlsSettings::read(&|_| None, &mut Vec::new()) }
+}
+
+#[cfg(test)]
+#[test]
+fn node_of_another_cluster_with_the_same_authority_is_refused() {
+    use crate::manifests::tests::{settle, with_cluster};
+    use std::time::SystemTime;
+
+    let mut secrets = Secrets::new();
+    let today = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs() / 86_400;
+    with_cluster(|_, _| {}, |it| settle(it, &mut secrets, today));
+    let file = |key| crate::secrets::file(&secrets["my-c-1"], key).unwrap();
+    let (certificates, key) =
+        (file("my-c-1.crt").to_owned(), Some(Secret::new(file("my-c-1.key"))));
+    let keys = Some(StoreSource::Inline { certificates, key });
+    let node = tls::server(&TlsSettings { keys, trust: None, ..trusting("") }).unwrap().config;
+    let gets_request = |namespace| {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let options = Credentials::read("my", namespace, &secrets).unwrap().options;
+        std::thread::spawn(move || drop(quorate_client::Connection::connect(&address, options)));
+        let session = rustls::ServerConnection::new(node.clone()).unwrap();
+        let mut stream = rustls::StreamOwned::new(session, listener.accept().unwrap().0);
+        std::io::Read::read_exact(&mut stream, &mut [0; 4]).is_ok()
+    };
+    assert_eq!(["ns", "clone"].map(gets_request), [true, false]);
 }

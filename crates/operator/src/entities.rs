@@ -94,7 +94,8 @@ async fn pass(
     let mut image = Err(NoMetadata::NoCluster);
     let mut options = Options::default();
     if kafka.is_some() {
-        let credentials = Credentials::read(&place.cluster, &place.own_secrets().await?);
+        let credentials =
+            Credentials::read(&place.cluster, &place.namespace, &place.own_secrets().await?);
         let (controllers, addresses) =
             (pods.controllers(), Vec::from_iter(brokers.values().cloned()));
         let mut reader = place.reader.clone().lock_owned().await;

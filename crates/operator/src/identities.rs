@@ -79,6 +79,11 @@ pub fn trusted<'a>(cluster: &str, purpose: Purpose, secrets: &'a Secrets) -> Opt
     file(secrets.get(&trust_bundle(cluster))?, &trust_store(purpose))
 }
 
+/// The name of the service of all nodes. Each node's certificate has it.
+pub fn nodes_service(cluster: &str) -> String {
+    format!("{cluster}-kafka-brokers")
+}
+
 /// The name of the balancer's pod, which is also its common name.
 pub fn balancer_name(cluster: &str) -> String {
     format!("{cluster}-cruise-control")
@@ -532,7 +537,7 @@ mod tests {
                     operator.content([certificate, key]).into_secret(secrets.get(&operator.secret));
                 secrets.insert(operator.secret.clone(), wrong);
                 settle(cluster, &mut secrets, 1);
-                assert_eq!(crate::credentials::Credentials::read("my", &secrets).err(), None);
+                assert_eq!(crate::credentials::Credentials::read("my", "ns", &secrets).err(), None);
             }
         };
         with_cluster(|_, _| {}, check);

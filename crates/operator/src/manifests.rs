@@ -267,7 +267,7 @@ impl ClusterSpec<'_> {
     }
 
     pub fn nodes_service(&self) -> String {
-        format!("{}-kafka-brokers", self.name)
+        crate::identities::nodes_service(self.name)
     }
 
     /// A node's name in the cluster's DNS.

@@ -327,10 +327,10 @@ async fn processes(
         Some(Balancer {
             address,
             fence,
-            login: BalancerLogin::read(&place.cluster, &snapshot.secrets)?,
+            login: BalancerLogin::read(&place.cluster, &place.namespace, &snapshot.secrets)?,
         })
     });
-    let credentials = Credentials::read(&place.cluster, &snapshot.secrets);
+    let credentials = Credentials::read(&place.cluster, &place.namespace, &snapshot.secrets);
     seen.balancer = if snapshot.pods.has_balancer
         || snapshot.kafka.data["spec"].get("cruiseControl").is_some()
     {
