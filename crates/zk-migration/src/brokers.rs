@@ -54,6 +54,8 @@ struct Link {
     /// The same for the creation of logs. If the broker has the log of an earlier topic with the same name, creation fails until
     /// it gets the full list.
     failed_creations: u32,
+    /// Whether the broker's current process has reported a storage error.
+    has_failed_disk: bool,
     problem: Problem,
 }
 
@@ -63,6 +65,8 @@ struct Round {
     /// The request on its way, with its name.
     sent: Option<(CallId, &'static str, Purpose)>,
     rest: VecDeque<Instruction>,
+    /// See [`BrokerRequest::new_replicas`].
+    new_replicas: BTreeSet<(Uuid, i32)>,
 }
 
 /// The requests whose failures are counted.
@@ -87,6 +91,14 @@ impl Brokers {
     /// How many running brokers get no updates.
     pub(crate) fn failing(&self) -> usize {
         self.links.values().filter(|it| it.pause.is_some() && !it.registration.1).count()
+    }
+
+    /// A running broker that has reported a storage error.
+    pub(crate) fn with_failed_disk(&self) -> Option<NodeId> {
+        self.links
+            .iter()
+            .find(|(_, it)| it.has_failed_disk && !it.registration.1)
+            .map(|(id, _)| *id)
     }
 
     /// Whether any broker runs in ZooKeeper mode.
@@ -149,6 +161,7 @@ impl Brokers {
                 listener: config.listener.clone(),
                 image: round.image.clone(),
                 instruction,
+                new_replicas: round.new_replicas.clone(),
             });
             let address = HostPort { host: &listener.host, port: listener.port }.to_string();
             let name = request.name();
@@ -194,6 +207,8 @@ impl Brokers {
             Err(why) => return link.fail(now, broker, &format!("{name} failed: {why}"), out),
         };
         let errors = response.partition_errors.iter();
+        link.has_failed_disk |=
+            errors.clone().any(|it| it.1 == ErrorCode::KafkaStorageError.code());
         // The real states follow, and show the errors that matter.
         let errors = errors.filter(|_| purpose != Purpose::Creation);
         if let Some(errors) =
@@ -218,6 +233,7 @@ impl Link {
         let (epoch, was_fenced) =
             std::mem::replace(&mut self.registration, (broker.epoch, broker.fenced));
         self.knows_its_partitions &= epoch == broker.epoch;
+        self.has_failed_disk &= epoch == broker.epoch;
         let has_returned = was_fenced && !broker.fenced;
         if epoch != broker.epoch || (has_returned && self.round.is_some()) {
             (self.round, self.is_in_step, self.failed_full_lists) = (None, false, 0);
@@ -248,6 +264,7 @@ impl Link {
         let known = self.confirmed.as_ref().filter(|_| self.knows_its_partitions);
         let mut new = known.map(|it| new_followers(broker, it, &image)).unwrap_or_default();
         new.sort_unstable();
+        let new_replicas = known.map(|it| new_replicas(broker, it, &image)).unwrap_or_default();
         if let Some(at) = rest.iter().position(|it| matches!(it, Instruction::Replicas { .. }))
             && !new.is_empty()
             && self.failed_creations < CREATIONS_MAX
@@ -256,7 +273,9 @@ impl Link {
         }
         match rest.is_empty() {
             true => self.confirmed = Some(image),
-            false => self.round = Some(Round { image, sent: None, rest: rest.into() }),
+            false => {
+                self.round = Some(Round { image, sent: None, rest: rest.into(), new_replicas })
+            }
         }
     }
 }
@@ -278,6 +297,16 @@ fn without_topics(image: &Image, ids: impl Iterator<Item = Uuid>) -> Image {
         image.apply(&record.into()).expect("the topic is in the image");
     }
     image
+}
+
+/// The replicas that the broker has in `new`, and not in `old`.
+fn new_replicas(broker: NodeId, old: &Image, new: &Image) -> BTreeSet<(Uuid, i32)> {
+    let is_own = |it: &quorate_metadata::Partition| it.is_on(broker);
+    let added = old
+        .diff(new)
+        .partitions()
+        .filter(|it| it.new.is_some_and(is_own) && !it.old.is_some_and(is_own));
+    added.map(|it| it.key).collect()
 }
 
 /// The partitions that the broker follows in `new`, and does not have in `old`.

@@ -180,7 +180,9 @@ impl Driver {
         };
         let failing_brokers = term.brokers.as_ref().map_or(0, Brokers::failing);
         let instructs_brokers = term.brokers.as_ref().is_some_and(Brokers::has_any);
-        Status { stage: Some(stage), failing_brokers, instructs_brokers, ..term.status }
+        let failed_disk = term.brokers.as_ref().and_then(Brokers::with_failed_disk);
+        let stage = Some(stage);
+        Status { stage, failing_brokers, failed_disk, instructs_brokers, ..term.status }
     }
 
     /// Handles one event and appends the resulting actions, in order.

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use quorate_base::{NodeId, Uuid};
 use quorate_metadata::{Broker, Image, Partition, Str, Topic};
 use quorate_protocol::{ErrorCode, Reader, UnknownTags, WireError, Writer};
+use std::collections::BTreeSet;
 
 /// In place of a leader or its epoch: the topic was deleted.
 pub(crate) const DELETED: i32 = -2;
@@ -28,6 +29,9 @@ pub struct BrokerRequest {
     pub image: Image,
     /// What the broker has to do.
     pub instruction: Instruction,
+    /// The replicas that are certainly new to the broker. With a failed disk, it creates only their logs. Any other may be on that
+    /// disk, and an empty copy could lead.
+    pub new_replicas: BTreeSet<(Uuid, i32)>,
 }
 
 /// What a request tells a broker. Lists of partitions are sorted, and all of them are in the request's image.
@@ -108,18 +112,20 @@ impl BrokerRequest {
             | Instruction::CreateLogs(partitions)) => {
                 let is_full = matches!(it, Instruction::Replicas { is_full: true, .. });
                 w.i8(if is_full { FULL } else { INCREMENTAL });
-                self.topics(&mut w, partitions, Self::replica_state)?;
+                self.topics(&mut w, partitions, |w, key, it| self.replica_state(w, key, it))?;
                 self.leaders(&mut w)?;
                 no_tags(&mut w);
             }
             Instruction::Metadata(partitions) => {
-                self.topics(&mut w, partitions, Self::metadata_state)?;
+                self.topics(&mut w, partitions, |w, _, it| self.metadata_state(w, it))?;
                 self.brokers_and_type(&mut w, INCREMENTAL)?;
             }
             Instruction::AllMetadata => {
                 let topics = self.image.topics.iter_by_id();
                 let all = topics.flat_map(|it| (0..it.partition_count).map(|index| (it.id, index)));
-                self.topics(&mut w, &all.collect::<Vec<_>>(), Self::metadata_state)?;
+                self.topics(&mut w, &all.collect::<Vec<_>>(), |w, _, it| {
+                    self.metadata_state(w, it)
+                })?;
                 self.brokers_and_type(&mut w, FULL)?;
             }
             Instruction::Forget(topics) => {
@@ -135,7 +141,7 @@ impl BrokerRequest {
         &self,
         w: &mut Writer,
         partitions: &[(Uuid, i32)],
-        state: fn(&Self, &mut Writer, &Partition) -> Result<(), WireError>,
+        state: impl Fn(&mut Writer, (Uuid, i32), &Partition) -> Result<(), WireError>,
     ) -> Result<(), WireError> {
         let topics = &self.image.topics;
         let by_topic = partitions.chunk_by(|a, b| a.0 == b.0);
@@ -156,17 +162,21 @@ impl BrokerRequest {
                 ids(w, it.isr())?;
                 w.i32(partition_epoch);
                 ids(w, it.replicas())?;
-                state(self, w, it)
+                state(w, (topic.id, index), it)
             })
         })
     }
 
     /// The end of a partition in LeaderAndIsr.
-    fn replica_state(&self, w: &mut Writer, it: &Partition) -> Result<(), WireError> {
+    fn replica_state(
+        &self,
+        w: &mut Writer,
+        key: (Uuid, i32),
+        it: &Partition,
+    ) -> Result<(), WireError> {
         ids(w, it.adding())?;
         ids(w, it.removing())?;
-        // The broker may create the log.
-        w.bool(true);
+        w.bool(self.new_replicas.contains(&key));
         w.i8(it.leader_recovery_state().number());
         Ok(())
     }

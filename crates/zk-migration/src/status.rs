@@ -1,6 +1,6 @@
 //! What the driver shows in metrics, and in `quorate status`.
 
-use quorate_base::{Offset, Time};
+use quorate_base::{NodeId, Offset, Time};
 use std::time::Duration;
 
 /// If ZooKeeper lacks a change for longer, it is not only busy.
@@ -23,6 +23,8 @@ pub struct Status {
     pub change_time: Duration,
     /// The running brokers in ZooKeeper mode that get no updates.
     pub failing_brokers: usize,
+    /// A running broker in ZooKeeper mode that has replicas on a failed disk.
+    pub failed_disk: Option<NodeId>,
     /// Whether this controller sends updates to any broker in ZooKeeper mode.
     pub instructs_brokers: bool,
     /// When ZooKeeper last accepted a write of this leader.
@@ -41,9 +43,12 @@ impl Status {
             format!("ZooKeeper has lacked changes, or could not be used, for {} s", it.as_secs())
         });
         let unusable = || self.is_unusable.then(|| "ZooKeeper cannot be used".to_owned());
-        late.or_else(unusable).or_else(|| {
-            (failing > 0).then(|| format!("{failing} broker(s) in ZooKeeper mode get no updates"))
-        })
+        late.or_else(unusable)
+            .or_else(|| {
+                (failing > 0)
+                    .then(|| format!("{failing} broker(s) in ZooKeeper mode get no updates"))
+            })
+            .or_else(|| self.failed_disk.map(failed_disk_text))
     }
 
     /// Whether brokers get updates that another leader could probably not send, because it would need ZooKeeper first.
@@ -55,4 +60,11 @@ impl Status {
     fn late_by(&self, now: Time) -> Option<Duration> {
         self.behind_since.filter(|it| *it + LATE < now).map(|it| now.since(it))
     }
+}
+
+fn failed_disk_text(broker: NodeId) -> String {
+    format!(
+        "broker {broker} has replicas on a failed disk, and cannot serve those that it leads. Keep that disk, because it may have the \
+         last copies. Repair it, and restart the broker"
+    )
 }

@@ -6,6 +6,7 @@ use crate::world::zookeeper::BEFORE;
 use crate::world::{BROKERS, Fate, World};
 use quorate_base::NodeId;
 use quorate_protocol::records::DelegationTokenRecord;
+use quorate_zk_migration::{BrokerRequest, Instruction};
 use quorate_zookeeper::path;
 use std::time::Duration;
 
@@ -188,4 +189,40 @@ fn flood_of_renewals_leaves_few_notifications() {
     write(&mut world);
     assert_ne!(world.zookeeper.text("/migration"), progress);
     world.assert_same_metadata();
+}
+
+#[test]
+fn broker_with_a_failed_disk_creates_only_new_logs() {
+    let (mut world, id) = (copied(), BROKERS[0]);
+    for has_failed_disk in [true, false] {
+        world.restart_broker(id);
+        world.brokers.get_mut(&id).unwrap().has_failed_disk = has_failed_disk;
+        world.unfence(id);
+        world.settle();
+        assert!(world.brokers[&id].called_new.is_empty());
+        let problem = world.status().problem(world.now.time);
+        assert_eq!(problem.is_some_and(|it| it.contains("failed disk")), has_failed_disk);
+    }
+    world.commit(topic("new", ID, &BROKERS));
+    world.settle();
+    assert_eq!(world.brokers[&id].called_new, [(ID, 0)].into());
+}
+
+#[test]
+fn request_marks_only_new_replicas() {
+    let mut world = copied();
+    world.commit(topic("new", ID, &BROKERS));
+    let [old, new] = [None, Some((ID, 0))].map(|new| {
+        let request = BrokerRequest {
+            controller: NodeId(0),
+            controller_epoch: 1,
+            broker_epoch: 1,
+            listener: "".into(),
+            image: world.image.clone(),
+            instruction: Instruction::Replicas { partitions: vec![(ID, 0)], is_full: true },
+            new_replicas: new.into_iter().collect(),
+        };
+        request.encode().unwrap()
+    });
+    assert_eq!(Vec::from_iter(old.into_iter().zip(new).filter(|(a, b)| a != b)), [(0, 1)]);
 }

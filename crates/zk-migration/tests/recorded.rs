@@ -69,6 +69,7 @@ fn responses_of_kafka_are_read() {
     ];
     for (instruction, body, errors) in cases {
         let request = BrokerRequest {
+            new_replicas: Default::default(),
             controller: NodeId(3000),
             controller_epoch: 1,
             broker_epoch: 1,

@@ -110,7 +110,8 @@ pub(super) fn leader_that_reports_a_problem(it: &Observation<'_>, findings: &mut
     if let Some(why) = &leader.report.migration_problem
         && !it.brokers_in_zookeeper_mode().is_empty()
     {
-        let text = format!("{why}. Its log says why. Restart no broker meanwhile");
+        let text =
+            format!("{why}. Its log says why. Restart no broker meanwhile, except for a repair");
         findings.add(Wait, &format!("controller {}", observed.leader_id), text);
     }
 }

@@ -150,6 +150,7 @@ fn broker_that_comes_and_goes_holds_few_threads() {
     let (results, mut inbox) = tokio::sync::mpsc::unbounded_channel();
     let mut connections = BrokerConnections::new(NodeId(1), Arc::default(), results);
     let request = Box::new(BrokerRequest {
+        new_replicas: Default::default(),
         controller: NodeId(1),
         controller_epoch: 1,
         broker_epoch: 1,

@@ -21,6 +21,8 @@ pub struct Broker {
     /// The logs that it has deleted or set aside, since the world has last looked.
     pub lost: Vec<(Uuid, i32)>,
     pub strays: usize,
+    /// The replicas that any request has called new.
+    pub called_new: BTreeSet<(Uuid, i32)>,
     pub has_log_without_id: bool,
     /// How many more requests that create a log will fail, because its session with ZooKeeper has expired.
     pub failing_creations: u32,
@@ -30,6 +32,8 @@ pub struct Broker {
     pub is_stalled: bool,
     /// It has restarted, and has applied no LeaderAndIsr yet.
     pub is_starting: bool,
+    /// Each response has a storage error.
+    pub has_failed_disk: bool,
 }
 
 pub fn partitions(image: &Image) -> Partitions {
@@ -54,6 +58,7 @@ impl Broker {
             return ErrorCode::StaleControllerEpoch;
         }
         self.controller_epoch = request.controller_epoch;
+        self.called_new.extend(&request.new_replicas);
         let named = |keys: &[(Uuid, i32)]| {
             assert!(keys.is_sorted());
             let mut all = partitions(&request.image);
@@ -114,6 +119,11 @@ impl Broker {
     /// After its first LeaderAndIsr it replaces the file of high watermarks, with only the partitions of that request.
     fn write_watermarks(&mut self, me: NodeId, request: &BrokerRequest, named: &Partitions) {
         if std::mem::take(&mut self.is_starting) {
+            let old = self
+                .logs
+                .iter()
+                .find(|(key, (id, _))| request.new_replicas.contains(&(*id, key.1)));
+            assert_eq!(old, None, "with a failed disk, broker {me} would create this log again");
             let forgotten = self.logs.iter().find(|(key, (id, _))| {
                 let state = request.image.topics.partition(*id, key.1);
                 state.is_some_and(|it| it.is_on(me)) && !named.contains_key(*key)

@@ -436,9 +436,12 @@ impl World {
                 "broker {id} loses a log that it needs"
             );
         }
+        let storage_error =
+            ("orders-0".to_owned(), quorate_protocol::ErrorCode::KafkaStorageError.code());
+        let partition_errors = Vec::from_iter(broker.has_failed_disk.then_some(storage_error));
         let response = error.filter(|_| fate == Fate::Done);
         let response =
-            response.map(|it| BrokerResponse { error_code: it.code(), ..Default::default() });
+            response.map(|it| BrokerResponse { error_code: it.code(), partition_errors });
         self.step(
             at,
             Event::Responded { call, broker: id, result: response.ok_or("down".to_owned()) },
