@@ -90,9 +90,13 @@ fn node_of_another_cluster_with_the_same_authority_is_refused() {
     use crate::manifests::tests::{settle, with_cluster};
     use std::time::SystemTime;
 
-    let mut secrets = Secrets::new();
     let today = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs() / 86_400;
-    with_cluster(|_, _| {}, |it| settle(it, &mut secrets, today));
+    let issue = |it: &crate::manifests::ClusterSpec<'_>| {
+        let mut secrets = Secrets::new();
+        settle(it, &mut secrets, today);
+        secrets
+    };
+    let secrets = with_cluster(|_, _| {}, issue);
     let file = |key| crate::secrets::file(&secrets["my-c-1"], key).unwrap();
     let (certificates, key) =
         (file("my-c-1.crt").to_owned(), Some(Secret::new(file("my-c-1.key"))));
