@@ -21,6 +21,7 @@ mod incidents;
 mod kafka_decisions;
 mod lifecycle;
 mod lockout;
+mod old_voters;
 mod partition_change;
 mod partitions;
 mod quotas;

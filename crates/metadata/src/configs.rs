@@ -6,6 +6,9 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+/// What Kafka writes into a snapshot for a kind that it does not know, as 3.9 does for groups. No release uses such a setting.
+const UNKNOWN_KIND: i8 = 0;
+
 /// The kinds of resources that have configurations, with Kafka's numbers.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 #[repr(i8)]
@@ -149,6 +152,9 @@ impl Configs {
     }
 
     pub(crate) fn apply(&mut self, record: &ConfigRecord) -> Result<(), ApplyErrorKind> {
+        if record.resource_type == UNKNOWN_KIND {
+            return Ok(());
+        }
         let kind = ConfigResourceKind::from_i8(record.resource_type).ok_or(
             ApplyErrorKind::MeaninglessValue {
                 field: "resourceType",

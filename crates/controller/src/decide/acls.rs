@@ -3,6 +3,7 @@
 use crate::authorize::{
     CLUSTER_NAME, WILDCARD, parse_cidr, pattern_type, permission_type, resource_type,
 };
+use crate::decide::old_voters;
 use crate::decide::refusal::ApiError;
 use crate::lockout::acls_lock_out;
 use crate::size::Listed;
@@ -26,15 +27,16 @@ use std::collections::BTreeMap;
 
 const NO_AUTHORIZER: &str = "No Authorizer is configured.";
 const ANY: i8 = 1;
+const TWO_PHASE_COMMIT: i8 = 15;
 /// The `AclOperation` numbers that an entry may have: 2 (ALL) to 15 (TWO_PHASE_COMMIT).
-const OPERATIONS: std::ops::RangeInclusive<i8> = 2..=15;
+const OPERATIONS: std::ops::RangeInclusive<i8> = 2..=TWO_PHASE_COMMIT;
 /// The `ResourceType` numbers that an entry may have: 2 (TOPIC) to 7 (USER).
 const RESOURCE_TYPES: std::ops::RangeInclusive<i8> = 2..=7;
 
 /// Adds the entries that do not exist yet. Each is checked separately. An existing one is a success without a record.
 ///
 /// Errors: SECURITY_DISABLED without an authorizer, INVALID_REQUEST, UNSUPPORTED_VERSION for a range of addresses below
-/// metadata.version 4.4-IV1, POLICY_VIOLATION for all if there are more than 10,000.
+/// metadata.version 4.4-IV1 or an operation that a voter does not know, POLICY_VIOLATION for all if there are more than 10,000.
 pub fn create_acls(
     env: &mut Env<'_>,
     draft: &mut Draft,
@@ -57,7 +59,11 @@ pub fn create_acls(
     let (before, mut changes_cluster) = (draft.image().clone(), false);
     let mut results = Vec::with_capacity(request.creations.len());
     for creation in &request.creations {
-        if let Err(refusal) = check_creation(creation, cidr) {
+        let checked = check_creation(creation, cidr).and_then(|()| match creation.operation {
+            TWO_PHASE_COMMIT => old_voters::TWO_PHASE_COMMIT.check(env, draft.image()),
+            _ => Ok(()),
+        });
+        if let Err(refusal) = checked {
             results.push(creation_failed(&refusal));
             continue;
         }

@@ -4,6 +4,7 @@ use crate::decide::config_checks::{self, check};
 use crate::decide::config_lists::{edit_list, fallback, is_list, sorting_cost};
 use crate::decide::config_room::check_room;
 use crate::decide::describe_configs::target;
+use crate::decide::old_voters::GROUP_SETTINGS;
 use crate::decide::refusal::{ApiError, code_and_text};
 use crate::decide::topic_policy::{check_config, check_policy};
 use crate::{Draft, Env, MAX_RECORDS_PER_USER_OP, Operation, RequestContext};
@@ -447,6 +448,9 @@ fn write(
     check(&context, resource, &before, &after)?;
     if from != ChangeOrigin::NewTopic {
         check_exists(env, draft.image(), resource)?;
+    }
+    if resource.kind == ConfigResourceKind::Group && !after.is_empty() {
+        GROUP_SETTINGS.check(env, draft.image())?;
     }
     check_room(&env.config.settings, draft.image(), resource, &records)?;
     for record in records {

@@ -1,0 +1,75 @@
+//! Values that the Kafka of another voter does not know.
+
+use crate::desk::{Desk, config, name};
+use quorate_base::NodeId;
+use quorate_controller::decide::acls::create_acls;
+use quorate_controller::decide::configs::incremental_alter_configs;
+use quorate_metadata::Image;
+use quorate_protocol::messages::create_acls_request::AclCreation;
+use quorate_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
+use quorate_protocol::messages::{CreateAclsRequest, IncrementalAlterConfigsRequest};
+use quorate_protocol::records::RegisterControllerRecord;
+use quorate_protocol::records::register_controller_record::ControllerFeature;
+
+const TIMEOUT: &str = "consumer.session.timeout.ms";
+
+/// The errors for a group's setting and for an ACL, if controller 77 supports this level.
+fn errors(max_supported_version: i16, voter: i32) -> [&'static str; 2] {
+    let feature = ControllerFeature {
+        name: "metadata.version".into(),
+        max_supported_version,
+        ..Default::default()
+    };
+    let configs = vec![AlterableConfig {
+        name: TIMEOUT.into(),
+        value: Some("50000".into()),
+        ..Default::default()
+    }];
+    let resources = vec![AlterConfigsResource {
+        resource_type: 32,
+        resource_name: "g".into(),
+        configs,
+        ..Default::default()
+    }];
+    let setting = IncrementalAlterConfigsRequest { resources, ..Default::default() };
+    let creations = vec![AclCreation {
+        resource_type: 5,
+        resource_name: "t".into(),
+        resource_pattern_type: 3,
+        principal: "User:a".into(),
+        host: "*".into(),
+        operation: 15,
+        permission_type: 3,
+        ..Default::default()
+    }];
+    let acl = CreateAclsRequest { creations, ..Default::default() };
+    let (codes, _) = Desk::guarded(21, true).decide(|env, draft, context| {
+        env.raft.voters.push(NodeId(voter));
+        draft.push(RegisterControllerRecord {
+            controller_id: 77,
+            features: vec![feature],
+            ..Default::default()
+        });
+        [
+            incremental_alter_configs(env, draft, context, &setting).responses[0].error_code,
+            create_acls(env, draft, &acl).results[0].error_code,
+        ]
+    });
+    codes.map(name)
+}
+
+#[test]
+fn values_that_a_voter_would_lose_are_refused() {
+    let (refused, done) = ("UNSUPPORTED_VERSION", "NONE");
+    assert_eq!([21, 25, 26].map(|it| errors(it, 77)), [[refused; 2], [done, refused], [done; 2]]);
+    assert_eq!(errors(21, 78), [done; 2], "it no longer votes");
+}
+
+#[test]
+fn setting_that_kafka_did_not_know_is_left_out() {
+    let mut image = Image::empty();
+    image.apply(&config(0, "g", TIMEOUT, Some("50000"))).unwrap();
+    assert_eq!(image.configs.iter().count(), 0);
+}
