@@ -19,31 +19,35 @@ const QUEUE_BYTES_MAX: usize = 512 * 1024;
 const GROWN_BYTES_MAX: usize = 640 * 1024;
 
 /// Why a pool gets no new nodes.
-pub(crate) fn no_new_nodes(seen: &Observed, pool: &NodePool) -> Option<Warning> {
+pub(crate) fn no_new_nodes(seen: &Observed, name: &str, pool: &NodePool) -> Option<Warning> {
     if pool.shape.roles == Roles::default() && pool.wanted() > pool.status.node_ids.len() {
         let message = "The pool gets no new nodes, because spec.roles is empty. Name a role.";
         return Some(Warning { reason: Reason::InvalidSpec, message: message.to_owned() });
-    }
-    // A new node can get only a certificate from the new key. It would fall out of sync, and block the others' restarts.
-    let outdated =
-        seen.pods.iter().filter(|(_, it)| it.is_ready && !it.is_current).map(|(id, _)| id);
-    let grows = pool.wanted() > pool.status.node_ids.len();
-    if seen.has_new_authority
-        && grows
-        && seen.metadata.is_some()
-        && outdated.clone().next().is_some()
-    {
-        let message = format!(
-            "The pool gets new nodes after the restart of nodes [{}], which may not trust the new key of the cluster's CA yet.",
-            crate::request::join(outdated)
-        );
-        return Some(Warning { reason: Reason::RollingRestart, message });
     }
     (pool.wanted() > REPLICAS_MAX).then(|| Warning {
         reason: Reason::InvalidSpec,
         message: format!(
             "The pool gets no new nodes, because spec.replicas is {}. Set it to {REPLICAS_MAX} or less.",
             pool.replicas
+        ),
+    }).or_else(|| awaited_trust(seen, name, pool))
+}
+
+/// A new broker can get only a certificate from the CA's new key. It would fall out of sync, and block the others' restarts. But
+/// these restarts may need a new controller, or a restored pool.
+fn awaited_trust(seen: &Observed, name: &str, pool: &NodePool) -> Option<Warning> {
+    let ids = &pool.status.node_ids;
+    if !seen.has_new_authority || pool.shape.roles.is_controller || pool.wanted() <= ids.len() {
+        return None;
+    }
+    let is_restored = ids.is_empty() && seen.pool_claims.iter().any(|(it, _)| it == name);
+    let outdated = seen.pods.iter().filter(|(_, it)| it.is_ready && !it.is_current);
+    let outdated = crate::request::join(outdated.map(|(id, _)| id));
+    (!is_restored && !outdated.is_empty()).then(|| Warning {
+        reason: Reason::RollingRestart,
+        message: format!(
+            "The pool gets new brokers after the restart of nodes [{outdated}], which may not trust the new key of the cluster's CA \
+             yet. If a lost broker blocks these restarts, delete the pods one by one. Some partitions then refuse writes for a while."
         ),
     })
 }
@@ -134,11 +138,7 @@ fn shared_node(seen: &Observed) -> Option<String> {
 #[test]
 fn new_node_waits_until_running_ones_trust_its_authority() {
     let nodes = |has_new_authority, is_ready, is_current| {
-        let mut seen = Observed {
-            has_new_authority,
-            metadata: Some(Default::default()),
-            ..Observed::default()
-        };
+        let mut seen = Observed { has_new_authority, ..Observed::default() };
         let id = quorate_base::NodeId(0);
         seen.pods.insert(id, crate::Pod { is_ready, is_current, ..Default::default() });
         let pool = seen.pools.entry("b".to_owned()).or_default();

@@ -55,7 +55,7 @@ fn node_ids(
     ids.retain(|id| !seen.is_leaving(*id) || !removal::is_gone(seen, *id));
     // A new node would run a broker that the scale-down does not include.
     if ids.iter().any(|id| seen.only_loses_broker(*id))
-        || limits::no_new_nodes(seen, pool).is_some()
+        || limits::no_new_nodes(seen, name, pool).is_some()
     {
         return ids;
     }
@@ -106,7 +106,7 @@ fn node_ids(
 }
 
 fn warnings(seen: &Observed, name: &str, pool: &NodePool) -> Vec<Warning> {
-    let mut warnings = Vec::from_iter(limits::no_new_nodes(seen, pool));
+    let mut warnings = Vec::from_iter(limits::no_new_nodes(seen, name, pool));
     warnings.extend(volumes::warning(seen, pool));
     warnings.extend(shape::warning(seen, pool));
     let mut warn = |reason, message: String| warnings.push(Warning { reason, message });
