@@ -5,6 +5,7 @@ use crate::identities::{KEY_STORE, OPERATOR, trust_bundle, trust_store};
 use crate::manifests::{ClusterSpec, Listener};
 use crate::objects::CLUSTER;
 use crate::properties::{CONTROLLER_LISTENER, REPLICATION_LISTENER};
+use crate::specs::settings;
 use crate::user_settings::escape;
 use quorate_reconciler::{Authentication, Roles};
 use serde_json::{Value, json};
@@ -22,6 +23,7 @@ const SUPER_USERS: [&str; 5] =
 pub const CHECKS_NAMES: (&str, &str) = ("ssl.endpoint.identification.algorithm", "HTTPS");
 /// The setting that turns ACLs on.
 pub const AUTHORIZER: &str = "authorizer.class.name";
+const PRINCIPALS: &str = "quorate.controller.principals";
 /// Kafka's class of logins with SCRAM.
 pub const SCRAM_MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule";
 
@@ -135,6 +137,15 @@ impl ClusterSpec<'_> {
             all.insert(AUTHORIZER.to_owned(), class.to_owned());
             all.insert("super.users".to_owned(), users.collect::<Vec<_>>().join(";"));
         }
+        // No controller starts with this list and no authorizer. Without their own subject in it, they refuse each other.
+        if let Some(listed) = settings(self.kafka).get(PRINCIPALS).filter(|it| !it.is_empty()) {
+            let with_own =
+                || format!("{};User:CN={}-kafka,O={ORGANIZATION}", escape(listed), self.name);
+            all.insert(
+                PRINCIPALS.to_owned(),
+                has_authorizer(self.kafka).then(with_own).unwrap_or_default(),
+            );
+        }
         all
     }
 
@@ -171,4 +182,22 @@ impl ClusterSpec<'_> {
             "spec": { "podSelector": own, "policyTypes": ["Ingress"], "ingress": rules },
         })
     }
+}
+
+#[cfg(test)]
+#[test]
+fn list_of_principals_never_locks_the_controllers_out() {
+    let listed = |authorization: Value| {
+        crate::manifests::tests::with_cluster(
+            |it, _| {
+                it["kafka"]["config"] = json!({ PRINCIPALS: "User:x" });
+                it["kafka"]["authorization"] = authorization.clone();
+            },
+            |it| it.security_settings(Roles::default())[PRINCIPALS].clone(),
+        )
+    };
+    assert_eq!(
+        [json!({ "type": "simple" }), Value::Null].map(listed),
+        ["User:x;User:CN=my-kafka,O=io.strimzi", ""]
+    );
 }

@@ -9,7 +9,7 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 
 /// Settings that the operator chooses, or that would move a node's identity or data, or would lock the operator out.
-const RESERVED: [&str; 19] = [
+const RESERVED: [&str; 18] = [
     "advertised.listeners",
     "authorizer.class.name",
     "broker.id",
@@ -26,7 +26,6 @@ const RESERVED: [&str; 19] = [
     "metadata.log.dir",
     "node.id",
     "process.roles",
-    "quorate.controller.principals",
     "ssl.endpoint.identification.algorithm",
     "ssl.principal.mapping.rules",
 ];
@@ -272,14 +271,13 @@ mod tests {
             "a": "x\\",
             "b": "x\nsuper.users=User:ü",
             "metadata.log.dir": "/",
-            "quorate.controller.principals": "User:x",
             "authorizer.class.name": "x",
             "listener.name.controlplane-9090.ssl.principal.mapping.rules": "RULE:.*/x/",
             "super.users User:x": "",
             "super\\u002eusers": "User:x",
         });
         let kafka = json!({ "kafka": { "config": config } });
-        assert_eq!(ignored(&kafka).count(), 6);
+        assert_eq!(ignored(&kafka).count(), 5);
         let lines =
             settings(&kafka).into_iter().map(|(key, it)| format!("{key}={}\n", escape(&it)));
         let file = Properties::parse(lines.collect::<String>().as_bytes(), "file").unwrap();

@@ -135,7 +135,7 @@ fn unmanaged(entity: &Entity) -> Step<TopicRequest> {
     if entity.is_held {
         return Step::Release;
     }
-    let message = "The annotation strimzi.io/managed is false, so the operator neither changes nor deletes the topic.";
+    let message = "The annotation strimzi.io/managed is not true, so the operator neither changes nor deletes the topic.";
     Step::Report(EntityStatus { reason: Reason::Unmanaged, message: message.into(), claim: None })
 }
 
