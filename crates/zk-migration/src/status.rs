@@ -65,6 +65,7 @@ impl Status {
 fn failed_disk_text(broker: NodeId) -> String {
     format!(
         "broker {broker} has replicas on a failed disk, and cannot serve those that it leads. Keep that disk, because it may have the \
-         last copies. Repair it, and restart the broker"
+         last copies. Restart the broker with it. If it is lost, stop the broker, and first elect other replicas where only this one is \
+         in sync: with a new disk, or without that directory, it would lead with empty logs"
     )
 }
