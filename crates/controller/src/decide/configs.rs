@@ -449,7 +449,8 @@ fn write(
     if from != ChangeOrigin::NewTopic {
         check_exists(env, draft.image(), resource)?;
     }
-    if resource.kind == ConfigResourceKind::Group && !after.is_empty() {
+    let is_new = |(name, value)| before.get(name) != Some(value);
+    if resource.kind == ConfigResourceKind::Group && after.iter().any(is_new) {
         GROUP_SETTINGS.check(env, draft.image())?;
     }
     check_room(&env.config.settings, draft.image(), resource, &records)?;
