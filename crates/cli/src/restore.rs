@@ -74,7 +74,7 @@ pub fn command() -> Command {
                 "The log directory of a stopped broker, or a copy of its __cluster_metadata-0. The newest one says where the replicas \
                  are now, and which are in sync",
             ),
-            flag("accept-loss", "Restore without --broker-dir, although brokers were running at the end of the backup"),
+            flag("accept-loss", "Restore without --broker-dir, although brokers may have run after the end of the backup"),
             stale_brokers::option(),
             crate::wall_clock::option(),
             repeated(

@@ -77,7 +77,7 @@ fn check_continues(
         || last.at.offset.saturating_sub(end.offset) >= RESTORE_OFFSET_MARGIN / 2
     {
         return Err("has followed a quorum that was restored or recovered after this backup. `quorate recover` continues from \
-                    that state. To go back to the backup, leave this directory out. A partition that has moved since \
+                    that state. To go back to the backup, use --accept-loss instead. A partition that has moved since \
                     then may lose its records".to_owned());
     }
     let is_related = match compare_logs(backup, log) {
