@@ -25,6 +25,15 @@ pub fn tls_fault(error: &io::Error, address: &str) -> Option<String> {
         rustls::Error::InvalidCertificate(
             CertificateError::UnknownIssuer | CertificateError::BadSignature,
         ) => "its certificate is not signed by an authority in ssl.truststore.location".to_owned(),
+        rustls::Error::InvalidCertificate(CertificateError::NotValidForNameContext {
+            expected,
+            ..
+        }) if server_name(address).is_ok_and(|it| it != *expected) => {
+            format!(
+                "its certificate is not for {}: this address may belong to another cluster",
+                expected.to_str()
+            )
+        }
         rustls::Error::InvalidCertificate(
             CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
         ) => format!(
