@@ -6,7 +6,9 @@ use crate::objects::{
     node_ids,
 };
 use crate::topic_replicas;
-use crate::user_settings::{invalid_value, is_allowed, too_few_connections, value_in_file};
+use crate::user_settings::{
+    invalid_value, is_allowed, splits_nodes, too_few_connections, value_in_file,
+};
 use kube::ResourceExt;
 use kube::api::DynamicObject;
 use quorate_config::table::{find_in_kafka, row};
@@ -39,9 +41,10 @@ pub fn kafka_spec(
     let check = |it: &_| {
         invalid_value(it, has_quorate).or_else(|| too_few_connections(it).filter(|_| has_kafka))
     };
-    let invalid_config = check(&settings(&object.data["spec"]));
     // After a hand-back, the queue no longer follows the spec.
     let last = queue.valid_config.as_ref().filter(|_| queue.is_in_charge(true));
+    let wanted = settings(&object.data["spec"]);
+    let invalid_config = check(&wanted).or_else(|| splits_nodes(last?, &wanted));
     if let Some(valid) = last.filter(|_| invalid_config.is_some()) {
         object.data["spec"]["kafka"]["config"] = json!(valid);
     }

@@ -4,9 +4,9 @@ use crate::properties::{CONTROLLER_LISTENER, REPLICATION_LISTENER};
 use crate::security::internal_settings;
 use quorate_config::table::{TOPIC, find_in_kafka, is_ignored};
 use quorate_config::{Limit, Properties, ServerConfig, Setting};
-use quorate_security::tls::supports_cipher_suite;
+use quorate_security::tls::cipher_suites;
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Settings that the operator chooses, or that would move a node's identity or data, or would lock the operator out.
 const RESERVED: [&str; 18] = [
@@ -81,22 +81,37 @@ fn unusable_protocols(settings: &BTreeMap<String, String>) -> Option<String> {
     })
 }
 
+/// The cipher suites that work with these settings and with the operator's keys. The operator itself connects to each node.
+fn usable_cipher_suites(settings: &BTreeMap<String, String>) -> BTreeSet<String> {
+    let allows = |name: &str, word: &str| {
+        let list = settings.get(name).filter(|it| !it.trim().is_empty() && !it.contains("${"));
+        list.is_none_or(|it| it.split(',').any(|it| it.trim() == word))
+    };
+    let is_enabled = |version| allows("ssl.enabled.protocols", version);
+    // Only the suites of TLS 1.2 name a kind of key.
+    let works = |suite: &String| match suite.contains("_WITH_") {
+        true => suite.contains("ECDHE_ECDSA") && is_enabled("TLSv1.2"),
+        false => is_enabled("TLSv1.3"),
+    };
+    cipher_suites().into_iter().filter(works).filter(|it| allows("ssl.cipher.suites", it)).collect()
+}
+
+/// Why a node that restarts with the `new` settings could not talk to those with the `old` ones.
+pub fn splits_nodes(
+    old: &BTreeMap<String, String>,
+    new: &BTreeMap<String, String>,
+) -> Option<String> {
+    let [old, new] = [old, new].map(usable_cipher_suites);
+    let why = "ssl.enabled.protocols and ssl.cipher.suites have nothing in common with their last values, so a restarted node could not \
+               reach the others. Add the new values first, and remove the old ones after all nodes have restarted";
+    (!old.is_empty() && old.is_disjoint(&new)).then(|| why.to_owned())
+}
+
 /// Strimzi's certificates have RSA keys. An adopted cluster would fail only at their renewal.
 fn unusable_cipher_suites(settings: &BTreeMap<String, String>) -> Option<String> {
-    let get =
-        |name: &str| settings.get(name).filter(|it| !it.trim().is_empty() && !it.contains("${"));
-    let is_enabled = |version| get("ssl.enabled.protocols").is_none_or(|it| it.contains(version));
-    // Only the suites of TLS 1.2 name a kind of key.
-    let works = |suite: &str| match suite.contains("_WITH_") {
-        true => suite.contains("ECDHE_ECDSA") && is_enabled("TLSv1.2"),
-        false => suite.contains("TLS_") && is_enabled("TLSv1.3"),
-    };
     let why = "ssl.cipher.suites and ssl.enabled.protocols allow no suite that this operator supports with its ECDSA keys. Add \
                TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384 for TLSv1.2, or TLS_AES_256_GCM_SHA384 for TLSv1.3";
-    // The operator itself connects to each node.
-    let mut suites =
-        get("ssl.cipher.suites")?.split(',').filter(|it| supports_cipher_suite(it.trim()));
-    (!suites.any(works)).then(|| why.to_owned())
+    usable_cipher_suites(settings).is_empty().then(|| why.to_owned())
 }
 
 /// Why these settings could lock out nodes and the operator at Kafka's controllers. Nobody could then take a stored value back.
@@ -181,6 +196,23 @@ mod tests {
         for (config, is_invalid) in [(&good, false), (&bad, true), (&bad, true), (&good, false)] {
             assert_eq!(edit(config), (good.clone(), is_invalid));
         }
+    }
+
+    #[test]
+    fn protocol_is_replaced_in_two_steps() {
+        let mut queue = quorate_reconciler::Queue::default();
+        let is_accepted = |list: &str| {
+            let object = json!({ "metadata": {}, "spec": { "kafka": { "config": { "ssl.enabled.protocols": list } } } });
+            let spec = crate::specs::kafka_spec(
+                &mut serde_json::from_value(object).unwrap(),
+                &queue,
+                &BTreeMap::new(),
+            );
+            queue.valid_config = spec.valid_config;
+            spec.invalid_config.is_none()
+        };
+        let edits = ["TLSv1.2", "TLSv1.3", "TLSv1.3", "TLSv1.2,TLSv1.3", "TLSv1.3"];
+        assert_eq!(edits.map(is_accepted), [true, false, false, true, true]);
     }
 
     fn one(name: &str, value: &str) -> BTreeMap<String, String> {

@@ -169,22 +169,20 @@ fn name_of(suite: &rustls::SupportedCipherSuite) -> String {
     as_in_java(&format!("{:?}", suite.suite()))
 }
 
-/// Whether Quorate supports the cipher suite that has this name in Java.
-pub fn supports_cipher_suite(name: &str) -> bool {
-    ring::default_provider().cipher_suites.iter().any(|it| name_of(it) == name)
+/// Java's names of the cipher suites that Quorate supports.
+pub fn cipher_suites() -> Vec<String> {
+    ring::default_provider().cipher_suites.iter().map(name_of).collect()
 }
 
 fn provider(settings: &TlsSettings) -> Result<Arc<CryptoProvider>, TlsError> {
     let mut provider = ring::default_provider();
     if !settings.cipher_suites.is_empty() {
-        let all = provider.cipher_suites.clone();
         provider.cipher_suites.retain(|suite| {
             let name = name_of(suite);
             settings.cipher_suites.iter().any(|wanted| as_in_java(wanted) == name)
         });
         if provider.cipher_suites.is_empty() {
-            let names: Vec<_> = all.iter().map(name_of).collect();
-            return Err(TlsError::NoCipherSuite(names.join(", ")));
+            return Err(TlsError::NoCipherSuite(cipher_suites().join(", ")));
         }
     }
     Ok(Arc::new(provider))
