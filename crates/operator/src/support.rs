@@ -29,7 +29,7 @@ pub fn rack_label(kafka: &Value) -> Option<&str> {
 }
 
 /// The fields of an object that are not known, with their place.
-fn unknown(place: &str, object: &Value, known: &[Field]) -> Vec<String> {
+pub fn unknown(place: &str, object: &Value, known: &[Field]) -> Vec<String> {
     let fields = object.as_object().into_iter().flatten().map(|(name, _)| name);
     fields
         .filter(|it| known.iter().all(|field| field.name != *it))
@@ -66,12 +66,36 @@ pub fn ignored_in_user(spec: &Value) -> Vec<String> {
     all
 }
 
+/// Settings and fields of `spec.kafka` that are one level too high or too low, or have the wrong case. Without them, the operator
+/// could shorten a retention, or raise the metadata version for good.
+fn misplaced(spec: &Value) -> Vec<String> {
+    let kafka = &spec["kafka"];
+    let names =
+        |it: &Value| Vec::from_iter(it.as_object().into_iter().flat_map(|it| it.keys()).cloned());
+    let is_field = |name: &String| KAFKA_KAFKA.iter().any(|it| it.name.eq_ignore_ascii_case(name));
+    let is_suspect = |name: &String| name.contains('.') || is_field(name);
+    let is_unknown = |name: &String| KAFKA_KAFKA.iter().all(|it| it.name != name);
+    let above = names(spec).into_iter().filter(is_suspect);
+    let beside = names(kafka)
+        .into_iter()
+        .filter(is_suspect)
+        .filter(is_unknown)
+        .map(|it| format!("kafka.{it}"));
+    let below =
+        names(&kafka["config"]).into_iter().filter(is_field).map(|it| format!("kafka.config.{it}"));
+    above
+        .chain(beside)
+        .chain(below)
+        .map(|it| format!("spec.{it} (check its indentation and its case)"))
+        .collect()
+}
+
 /// The unsupported fields of a `Kafka` resource and its pools.
 pub fn unsupported<'a>(
     kafka: &Value,
     pools: impl Iterator<Item = (&'a str, &'a Value)>,
 ) -> UnsupportedFields {
-    let mut found = UnsupportedFields::default();
+    let mut found = UnsupportedFields { required: misplaced(kafka), ..Default::default() };
     if !kafka["kafka"]["authorization"].is_null() && !has_authorizer(kafka) {
         found.required.push("spec.kafka.authorization".to_owned());
     }
@@ -223,6 +247,21 @@ fn ignored_in_template(place: &str, object: &Value, known: &[Field]) -> Vec<Stri
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn misplaced_line_stops_all_changes() {
+        for (spec, count) in [
+            (json!({ "metadataVersion": "4.1" }), 1),
+            (json!({ "kafka": { "log.retention.ms": -1, "metadataversion": "4.1" } }), 2),
+            (json!({ "kafka": { "config": { "metadataVersion": "4.1" } } }), 1),
+            (
+                json!({ "kafkaExporter": {}, "kafka": { "logging": {}, "version": "4.3.0", "config": { "a.b": 1 } } }),
+                0,
+            ),
+        ] {
+            assert_eq!(unsupported(&spec, [].into_iter()).required.len(), count, "{spec}");
+        }
+    }
 
     #[test]
     fn security_is_required_and_the_rest_is_ignored() {

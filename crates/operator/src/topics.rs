@@ -97,6 +97,7 @@ fn read(object: &DynamicObject) -> KafkaTopic {
         // A mistyped "false" must not cost the topic.
         is_unmanaged: annotation(object, "strimzi.io/managed")
             .is_some_and(|it| !it.eq_ignore_ascii_case("true")),
+        unknown_fields: crate::support::unknown("spec", spec, crate::fields::TOPIC),
         id: object.data["status"]["topicId"].as_str().and_then(|it| it.parse().ok()),
         topic: spec["topicName"].as_str().map_or_else(|| object.name_any(), str::to_owned),
         // Kafka refuses the largest number. Without a number it would use its default.
@@ -177,4 +178,22 @@ fn annotated_topic_is_managed_only_with_true() {
         read(&serde_json::from_value(object).unwrap()).is_unmanaged
     };
     assert_eq!(["false", "False", "no", "True"].map(is_unmanaged), [true, true, true, false]);
+}
+
+#[cfg(test)]
+#[test]
+fn setting_outside_of_config_changes_nothing() {
+    let sends = |spec: serde_json::Value| {
+        let metadata = json!({ "name": "t", "finalizers": ["strimzi.io/topic-operator"] });
+        let object = json!({ "metadata": metadata, "spec": spec, "status": { "topicName": "t" } });
+        let settings = [("retention.ms".to_owned(), "-1".to_owned())].into();
+        let topic =
+            ExistingTopic { id: Default::default(), partitions: 1, replicas: vec![1], settings };
+        let steps = plan_topics(
+            &[read(&serde_json::from_value(object).unwrap())],
+            Ok(&[("t".to_owned(), topic)].into()),
+        );
+        matches!(steps[0], Step::Send(_))
+    };
+    assert_eq!([json!({}), json!({ "retention.ms": -1 })].map(sends), [true, false]);
 }

@@ -29,6 +29,8 @@ pub struct KafkaTopic {
     pub entity: Entity,
     /// It has the annotation `strimzi.io/managed: "false"`.
     pub is_unmanaged: bool,
+    /// The unknown fields of its spec. One may be a retention that has slipped out of `config`.
+    pub unknown_fields: Vec<String>,
     /// The topic's id in the status.
     pub id: Option<Uuid>,
     /// The name that the spec wants.
@@ -171,6 +173,12 @@ fn managed(
             message,
             claim: None,
         });
+    }
+    if let Some(field) = resource.unknown_fields.first() {
+        let message = format!(
+            "The operator does not change the topic {name}, because {field} is unknown. Correct its name or its indentation."
+        );
+        return entity.report(Reason::InvalidSpec, message);
     }
     if !has_claim {
         return claim(name);
