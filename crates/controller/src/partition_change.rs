@@ -118,6 +118,8 @@ impl<'a> PartitionChange<'a> {
 
     /// Sets the new replicas, including those being removed.
     pub fn replicas(mut self, replicas: Vec<NodeId>) -> Self {
+        // As in Kafka, a removed replica stays in the ELR. If it is added again, it is empty.
+        self.elr.retain(|it| self.partition.is_on(*it) || !replicas.contains(it));
         self.replicas = replicas.into();
         self
     }

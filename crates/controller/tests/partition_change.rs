@@ -191,3 +191,23 @@ fn every_partition_change_equals_kafkas() {
     let shown = wrong.iter().take(10).cloned().collect::<Vec<_>>().join("\n");
     assert!(wrong.is_empty(), "{} of {count} differ:\n{shown}", wrong.len());
 }
+
+#[test]
+fn removed_replica_is_not_eligible_when_it_returns() {
+    let line = "replicas=12,13 dirs=312,313 isr=. removing=. adding=. elr=11,12 last=12 leader=-1 recovery=0";
+    let partition = partition(&Line::parse(line));
+    assert_eq!(partition.eligible(), [NodeId(12)]);
+    assert!(!partition.to_state().remove_stale(&[NodeId(12)]), "broker 11 has no copy");
+    let around = PartitionContext {
+        metadata_version: MetadataVersion::IBP_4_3_IV0,
+        elr_enabled: true,
+        is_migrating: false,
+        min_isr: 2,
+        may_lead: &|broker| broker == NodeId(11),
+        default_directory: &|_| Uuid::from_u128(311),
+    };
+    let change = PartitionChange::new(&partition, Uuid::from_u128(1000), 0, &around);
+    let record =
+        change.replicas(NodeId::list(&[11, 12, 13])).adding(vec![NodeId(11)]).build().unwrap();
+    assert_eq!((record.eligible_leader_replicas, record.isr), (Some(vec![12]), None));
+}

@@ -166,7 +166,12 @@ impl Partition {
         self.full().map_or(&[], |it| &it.removing)
     }
 
-    /// Eligible leader replicas.
+    /// The members of the ELR that are still replicas. The others have deleted their logs.
+    pub fn eligible(&self) -> Vec<NodeId> {
+        self.elr().iter().copied().filter(|it| self.is_on(*it)).collect()
+    }
+
+    /// Eligible leader replicas, as stored. A reassignment may have removed some: see [`Partition::eligible`].
     pub fn elr(&self) -> &[NodeId] {
         match &self.0 {
             Stored::Compact(it) => it.elr(),

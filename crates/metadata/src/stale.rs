@@ -5,11 +5,16 @@ use crate::{Image, PartitionState};
 use quorate_base::NodeId;
 
 impl PartitionState {
+    /// The replicas that have all records. The ELR may also name brokers that a reassignment has removed.
+    fn complete(&self) -> Vec<NodeId> {
+        self.isr.iter().chain(&self.elr).copied().filter(|it| self.replicas.contains(it)).collect()
+    }
+
     /// Takes the stale brokers out of the ISR and the ELR, so that they cannot be elected. If no other replica is known to
     /// have all records, nothing changes, and the result is false.
     pub fn remove_stale(&mut self, stale: &[NodeId]) -> bool {
         let is_good = |it: &NodeId| !stale.contains(it);
-        let Some(heir) = self.isr.iter().chain(&self.elr).copied().find(is_good) else {
+        let Some(heir) = self.complete().into_iter().find(is_good) else {
             let is_unknown = self.isr.is_empty() && self.elr.is_empty();
             return is_unknown && self.last_known_elr.iter().all(is_good);
         };
@@ -29,7 +34,7 @@ impl PartitionState {
     /// An ISR of several fenced brokers is not a state that fencing produces. A broker that starts leaves all ISRs that
     /// have another member, so only the last one to return would remain.
     pub fn fence_all(&mut self, min_isr: Option<usize>) {
-        let mut complete: Vec<NodeId> = self.isr.iter().chain(&self.elr).copied().collect();
+        let mut complete = self.complete();
         let last_leader = self.leader.take().or(self.last_known_elr.first().copied());
         let best = last_leader.filter(|it| complete.contains(it)).or(complete.first().copied());
         let Some(best) = best else { return };

@@ -15,7 +15,7 @@ fn replicas(image: &Image, broker: NodeId) -> impl Iterator<Item = (TopicPartiti
 }
 
 fn is_last(partition: &Partition, broker: NodeId) -> bool {
-    match (partition.isr(), partition.elr()) {
+    match (partition.isr(), &partition.eligible()[..]) {
         ([], []) => partition.last_known_elr() == [broker],
         (isr, elr) => isr.iter().chain(elr).all(|id| *id == broker),
     }
@@ -119,7 +119,8 @@ fn hold_with(
     let is_fenced = image.cluster.broker(broker).is_none_or(|it| it.fenced);
     let mut by_others = BTreeMap::<BTreeSet<NodeId>, Vec<_>>::new();
     for (name, it) in replicas(image, broker).filter(|(_, it)| it.replicas().len() > 1) {
-        let complete = || it.isr().iter().chain(it.elr());
+        let eligible = it.eligible();
+        let complete = || it.isr().iter().chain(&eligible);
         let is_next = match it.leader() {
             Some(_) => it.isr().contains(&broker),
             None => complete().chain(it.last_known_elr()).any(|id| *id == broker),

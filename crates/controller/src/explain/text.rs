@@ -165,8 +165,9 @@ impl Explanation {
             let since = replica.since.map_or_else(|| self.before(), |at| format!("since {at}"));
             lines.push(("away", format!("{} {}, {since}", replica.broker, replica.standing)));
         }
-        if !it.elr().is_empty() {
-            lines.push(("eligible", format!("{} (they hold all records)", list(it.elr()))));
+        let eligible = it.eligible();
+        if !eligible.is_empty() {
+            lines.push(("eligible", format!("{} (they hold all records)", list(&eligible))));
         }
         if it.leader().is_none() {
             lines.extend(self.recovery_lines());

@@ -126,7 +126,7 @@ struct Plan<'a> {
 impl<'a> Plan<'a> {
     fn partition(&mut self, name: TopicPartition, partition: &Partition) {
         let goes = |id: &NodeId| self.result.brokers.contains(id);
-        let complete = [partition.isr(), partition.elr(), partition.last_known_elr()];
+        let complete = [partition.isr(), &partition.eligible(), partition.last_known_elr()];
         if complete.iter().find(|it| !it.is_empty()).is_some_and(|it| it.iter().all(goes)) {
             self.result.only_in_sync_there.push(name.clone());
         }
