@@ -174,6 +174,7 @@ fn recovery_protects_unclean_topics_from_a_stale_broker() {
     let (node, _) = old.stop();
     let (file, dir) = (node.file(), node.dir().display().to_string());
     let recover = ["recover", &dir, "--ignore-majority", "--accept-loss", "--execute"];
+    quorate(&recover[..4]).assert_out(0, "reassigned after the kept log");
     quorate(&[&recover[..], &["--config", &file, "--stale-brokers", "12"]].concat())
         .assert_out(0, "allow unclean elections");
     let log = quorate_inspect::inspect(&quorate_inspect::InspectOptions::of(node.dir())).log;

@@ -105,6 +105,13 @@ fn write_kept(out: &mut String, plan: &Plan) -> std::fmt::Result {
         plan.may_lose.iter().try_for_each(|it| writeln!(out, "  - {it}"))?;
     }
     let image = source.inspection.log.image.as_ref().filter(|_| !plan.may_lose.is_empty());
+    if image.is_some_and(|it| it.image.topics.partition_count() > 0) {
+        writeln!(
+            out,
+            "  - ALL RECORDS of a partition that was reassigned after the kept log: a former replica returns empty, and may lead. \
+             Brokers have the later metadata. Stop them, and give their directories too, unless you already have"
+        )?;
+    }
     if let Some(why) =
         image.and_then(|it| quorate_ops::zookeeper::notices::before_rebuild(&it.image))
     {
