@@ -330,6 +330,12 @@ impl Answer {
         for id in &it.unregistered_voters {
             text += &format!("BLOCKED by voter {id}: it has not registered, start it\n");
         }
+        if it.offline_partitions > 0 {
+            text += &format!(
+                "BLOCKED by {} partition(s) without a leader: they could need a forced election afterwards. Start their brokers first\n",
+                it.offline_partitions
+            );
+        }
         for id in &it.silent_voters {
             text += &format!("BLOCKED by voter {id}: kraft.version needs all voters, start it\n");
         }
@@ -361,6 +367,7 @@ impl Answer {
             })).collect::<Vec<_>>(),
             "unregistered_voters": it.unregistered_voters,
             "refusal": it.refusal,
+            "offline_partitions": it.offline_partitions,
             "silent_voters": it.silent_voters,
             "one_way": it.one_way || it.makes_dynamic,
         });

@@ -7,7 +7,7 @@ use quorate_ops::what_if::{UpgradeQuorum, brokers_named, decommission, fence, up
 use quorate_protocol::features::MetadataVersion;
 use quorate_protocol::records::register_broker_record::BrokerFeature;
 use quorate_protocol::records::{
-    ConfigRecord, FeatureLevelRecord, PartitionRecord, RegisterBrokerRecord,
+    ConfigRecord, FeatureLevelRecord, PartitionChangeRecord, PartitionRecord, RegisterBrokerRecord,
     RegisterControllerRecord, TopicRecord, register_controller_record,
 };
 use quorate_protocol::{KStr, MetadataRecord};
@@ -278,4 +278,21 @@ fn moved_partition_leaves_an_unregistered_broker() {
     assert_eq!(decommission(&world.0, "9").expect("it has replicas").moves.len(), 2);
     assert!(decommission(&world.0, "8").is_err());
     assert!(!decommission(&world.0, "1,2,3,4").expect("asked well").is_possible());
+}
+
+#[test]
+fn offline_partition_blocks_a_change_of_the_election_rules() {
+    let mut world = World::new();
+    world.topic("t", "1", &[&[NodeId(1)], &[NodeId(2)]]);
+    let topic_id = world.0.topics.by_name("t").unwrap().id;
+    world.apply(PartitionChangeRecord {
+        topic_id,
+        partition_id: 0,
+        leader: -1,
+        ..Default::default()
+    });
+    let offline = |release| {
+        upgrade(&world.0, &config(), &UpgradeQuorum::default(), release).unwrap().offline_partitions
+    };
+    assert_eq!(["4.0", "4.3"].map(offline), [0, 1]);
 }

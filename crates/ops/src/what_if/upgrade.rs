@@ -54,6 +54,9 @@ pub struct Upgrade {
     pub makes_dynamic: bool,
     /// Voters that are down. The leader needs the directory of each voter to raise kraft.version.
     pub silent_voters: Vec<NodeId>,
+    /// The number of partitions without a leader, if eligible leader replicas are turned on or off. The controller would forget
+    /// which of their brokers has all records.
+    pub offline_partitions: usize,
     /// The controller's own reason, if it would refuse the change.
     pub refusal: Option<String>,
     /// True if the change cannot be reverted.
@@ -64,6 +67,7 @@ impl Upgrade {
     /// True if no obstacle was found.
     pub fn is_possible(&self) -> bool {
         self.silent_voters.is_empty()
+            && self.offline_partitions == 0
             && self.blockers.is_empty()
             && self.unregistered_voters.is_empty()
             && self.refusal.is_none()
@@ -107,7 +111,12 @@ pub fn upgrade(
     };
     wanted.retain(|name, level| current(name) != *level);
     let changes = wanted.iter().map(|(name, level)| ((*name).to_owned(), (current(name), *level)));
+    let partitions = image.topics.iter_by_id().flat_map(|it| image.topics.partitions(it.id));
+    let changes_elections = wanted.contains_key(Feature::EligibleLeaderReplicas.name());
     Ok(Upgrade {
+        offline_partitions: partitions
+            .filter(|(_, it)| changes_elections && it.leader().is_none())
+            .count(),
         metadata_version: (now.name().to_owned(), target.name().to_owned()),
         changes: changes.collect(),
         blockers: blockers(image, voters, &wanted),
