@@ -115,6 +115,9 @@ pub fn reassignments(all: &[Explanation], now_ms: i64) -> String {
             all.len()
         ),
     };
+    if all.iter().any(|it| quorate_controller::reassignment::Revert::of(&it.partition).unclean) {
+        text += "Do not cancel one that has no original replica in sync: that needs an unclean election. Bring its brokers back first\n";
+    }
     text
 }
 
