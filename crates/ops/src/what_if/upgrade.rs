@@ -111,12 +111,9 @@ pub fn upgrade(
     };
     wanted.retain(|name, level| current(name) != *level);
     let changes = wanted.iter().map(|(name, level)| ((*name).to_owned(), (current(name), *level)));
-    let partitions = image.topics.iter_by_id().flat_map(|it| image.topics.partitions(it.id));
     let changes_elections = wanted.contains_key(Feature::EligibleLeaderReplicas.name());
     Ok(Upgrade {
-        offline_partitions: partitions
-            .filter(|(_, it)| changes_elections && it.leader().is_none())
-            .count(),
+        offline_partitions: if changes_elections { image.topics.count_without_leader() } else { 0 },
         metadata_version: (now.name().to_owned(), target.name().to_owned()),
         changes: changes.collect(),
         blockers: blockers(image, voters, &wanted),
