@@ -250,7 +250,8 @@ impl Remote {
                 }
                 return Ok(());
             }
-            let waiting = self.executor()?.waiting;
+            // The stop is accepted, and this is only a hint.
+            let waiting = self.executor().map(|it| it.waiting).unwrap_or_default();
             if waiting != shown && !waiting.is_empty() {
                 eprintln!("{waiting}");
                 shown = waiting;
