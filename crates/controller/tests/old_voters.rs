@@ -1,17 +1,19 @@
 //! Values that the Kafka of another voter does not know.
 
 use crate::desk::{Desk, config, name};
-use quorate_base::NodeId;
-use quorate_controller::decide::acls::create_acls;
+use quorate_base::{NodeId, Uuid};
+use quorate_controller::decide::acls::{create_acls, describe_acls};
 use quorate_controller::decide::configs::incremental_alter_configs;
 use quorate_metadata::Image;
 use quorate_protocol::messages::create_acls_request::AclCreation;
 use quorate_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
-use quorate_protocol::messages::{CreateAclsRequest, IncrementalAlterConfigsRequest};
-use quorate_protocol::records::RegisterControllerRecord;
+use quorate_protocol::messages::{
+    CreateAclsRequest, DescribeAclsRequest, IncrementalAlterConfigsRequest,
+};
 use quorate_protocol::records::register_controller_record::ControllerFeature;
+use quorate_protocol::records::{AccessControlEntryRecord, RegisterControllerRecord};
 
 const TIMEOUT: &str = "consumer.session.timeout.ms";
 
@@ -72,4 +74,32 @@ fn setting_that_kafka_did_not_know_is_left_out() {
     let mut image = Image::empty();
     image.apply(&config(0, "g", TIMEOUT, Some("50000"))).unwrap();
     assert_eq!(image.configs.iter().count(), 0);
+}
+
+#[test]
+fn operation_that_kafka_did_not_know_is_not_listed() {
+    let mut desk = Desk::guarded(21, true);
+    for operation in [0, 3] {
+        let id = Uuid::from_u128(700 + operation as u128);
+        desk.apply(AccessControlEntryRecord {
+            id,
+            resource_type: 5,
+            pattern_type: 3,
+            operation,
+            permission_type: 3,
+            ..Default::default()
+        });
+    }
+    let all = DescribeAclsRequest {
+        resource_type_filter: 5,
+        resource_name_filter: None,
+        pattern_type_filter: 1,
+        principal_filter: None,
+        host_filter: None,
+        operation: 1,
+        permission_type: 1,
+        ..Default::default()
+    };
+    let (response, _) = desk.decide(|env, draft, _| describe_acls(env.config, draft.image(), &all));
+    assert_eq!(Vec::from_iter(response.resources[0].acls.iter().map(|it| it.operation)), [3]);
 }

@@ -59,11 +59,7 @@ pub fn create_acls(
     let (before, mut changes_cluster) = (draft.image().clone(), false);
     let mut results = Vec::with_capacity(request.creations.len());
     for creation in &request.creations {
-        let checked = check_creation(creation, cidr).and_then(|()| match creation.operation {
-            TWO_PHASE_COMMIT => old_voters::TWO_PHASE_COMMIT.check(env, draft.image()),
-            _ => Ok(()),
-        });
-        if let Err(refusal) = checked {
+        if let Err(refusal) = check_creation(creation, cidr) {
             results.push(creation_failed(&refusal));
             continue;
         }
@@ -79,6 +75,12 @@ pub fn create_acls(
         };
         // The draft's image also has the entries of this request.
         if !draft.image().acls.contains_equal(&acl) {
+            if acl.operation == TWO_PHASE_COMMIT
+                && let Err(refusal) = old_voters::TWO_PHASE_COMMIT.check(env, draft.image())
+            {
+                results.push(creation_failed(&refusal));
+                continue;
+            }
             let id = new_id(env, draft.image());
             changes_cluster |= acl.resource_type == resource_type::CLUSTER;
             draft.push(StandardAcl { id, ..acl }.to_record());
@@ -267,7 +269,7 @@ pub fn delete_acls(
         }
         filter_results.push(DeleteAclsFilterResult {
             error_message: None,
-            matching_acls: matching.into_iter().map(deleted).collect(),
+            matching_acls: matching.into_iter().filter(|it| is_readable(it)).map(deleted).collect(),
             ..Default::default()
         });
     }
@@ -284,6 +286,11 @@ fn filter_failed(error: ErrorCode, why: &str) -> DeleteAclsFilterResult {
         error_message: Some(KStr::from(why)),
         ..Default::default()
     }
+}
+
+/// An older Kafka stores an operation that it does not know as 0. Kafka's client refuses a whole response with such an entry.
+fn is_readable(acl: &StandardAcl) -> bool {
+    acl.operation != 0
 }
 
 fn deleted(acl: &StandardAcl) -> DeleteAclsMatchingAcl {
@@ -324,7 +331,7 @@ pub fn describe_acls(
     }
     let mut listed = Listed::default();
     let mut by_resource: BTreeMap<(i8, Str, i8), Vec<AclDescription>> = BTreeMap::new();
-    for acl in image.acls.iter().filter(|acl| filter.matches(acl)) {
+    for acl in image.acls.iter().filter(|acl| filter.matches(acl) && is_readable(acl)) {
         listed.add([&acl.resource_name, &acl.principal, &acl.host].map(|it| it.len()));
         if listed.is_too_much() {
             let why = "More ACLs match than one response can hold; filter by one resource type, or one principal.";
