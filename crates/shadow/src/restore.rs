@@ -251,8 +251,8 @@ impl RestorePoint {
 }
 
 /// The id of the new snapshot. Controllers treat two snapshots with the same id as the same, so the id depends on
-/// everything that determines the content: the attempt, the target, the corrections, and the end of the backup, because
-/// each machine may have a different backup. With the same arguments, a newer backup has a higher offset, so its log is
+/// everything that determines the content: the attempt, the target, the corrections, and the end of the newest log, because
+/// each machine may have a different backup or broker's log. With the same arguments, a newer backup has a higher offset, so its log is
 /// never replaced by that of an older one.
 fn snapshot_id(
     target: OffsetAndEpoch,

@@ -314,15 +314,14 @@ fn new_replicas(broker: NodeId, old: &Image, new: &Image) -> BTreeSet<(Uuid, i32
 /// The broker reads ZooKeeper when it creates a log. If that fails, it starts no fetchers, although it has already stored the
 /// leader epochs from the request. It ignores a repeat with the same epochs. So these logs are created first.
 fn new_followers(broker: NodeId, old: &Image, new: &Image) -> Vec<(Uuid, i32)> {
-    let added = old.diff(new).partitions().filter(|it| {
-        it.new.is_some_and(|it| it.is_on(broker) && it.leader() != Some(broker))
-            && !it.old.is_some_and(|it| it.is_on(broker))
-    });
+    let follows =
+        |id, index| new.topics.partition(id, index).is_some_and(|it| it.leader() != Some(broker));
     let has_namesake = |id: Uuid| {
         let namesake = new.topics.by_id(id).and_then(|it| old.topics.by_name(&it.name));
         namesake.is_some_and(|it| it.id != id)
     };
-    added.map(|it| it.key).filter(|(id, _)| !has_namesake(*id)).collect()
+    let added = new_replicas(broker, old, new).into_iter();
+    added.filter(|(id, index)| follows(*id, *index) && !has_namesake(*id)).collect()
 }
 
 /// The replicas that the broker has in `old`, and not in `new`.

@@ -15,10 +15,12 @@ pub(super) fn find(
     state: &ClusterState,
     request: &Request,
 ) -> Result<BTreeSet<String>, ClientError> {
+    if !matches!(request, Request::RemoveBrokers(_) | Request::RemoveDisks(_)) {
+        return Ok(BTreeSet::new());
+    }
     let on_disks = state.topics_on_disks().map(|(_, _, topic)| topic);
     let unknown = BTreeSet::from_iter(on_disks.filter(|it| !state.topics.contains_key(*it)));
-    if unknown.is_empty() || !matches!(request, Request::RemoveBrokers(_) | Request::RemoveDisks(_))
-    {
+    if unknown.is_empty() {
         return Ok(BTreeSet::new());
     }
     let named = |name: &str| MetadataRequestTopic { name: Some(name.into()), ..Default::default() };
