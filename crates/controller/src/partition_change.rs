@@ -118,8 +118,6 @@ impl<'a> PartitionChange<'a> {
 
     /// Sets the new replicas, including those being removed.
     pub fn replicas(mut self, replicas: Vec<NodeId>) -> Self {
-        // As in Kafka, a removed replica stays in the ELR. If it is added again, it is empty.
-        self.elr.retain(|it| self.partition.is_on(*it) || !replicas.contains(it));
         self.replicas = replicas.into();
         self
     }
@@ -214,6 +212,8 @@ impl<'a> PartitionChange<'a> {
 
     /// The ELR contains all replicas that left the ISR since it fell below `min.insync.replicas`. The high watermark
     /// has not advanced since, so they have every committed record.
+    ///
+    /// A removed replica deletes its log, so it leaves the ELR. Kafka keeps it there, even if it is added again.
     fn update_elr(&mut self) {
         if !self.partition_context.elr_enabled {
             return;
@@ -225,6 +225,7 @@ impl<'a> PartitionChange<'a> {
         let candidates = union_in_kafkas_order(&self.elr, self.partition.isr());
         self.elr = candidates
             .into_iter()
+            .filter(|it| self.partition.is_on(*it) && self.replicas.contains(it))
             .filter(|it| !self.isr.contains(it) && self.unclean_shutdown != Some(*it))
             .collect();
     }
@@ -371,6 +372,20 @@ impl<'a> PartitionChange<'a> {
             record.adding_replicas = Some(NodeId::numbers(&self.adding));
         }
     }
+}
+
+/// Takes the replicas that a `change` of Kafka removes out of its ELR, as Quorate does. True if there were any.
+pub fn drop_removed_from_elr(before: &Partition, change: &mut PartitionChangeRecord) -> bool {
+    let Some(replicas) = &change.replicas else { return false };
+    let old = NodeId::numbers(before.elr());
+    let written = change.eligible_leader_replicas.as_ref().unwrap_or(&old);
+    let (kept, removed): (Vec<i32>, Vec<i32>) =
+        written.iter().partition(|it| replicas.contains(it));
+    if removed.is_empty() {
+        return false;
+    }
+    change.eligible_leader_replicas = (kept != old).then_some(kept);
+    true
 }
 
 fn contains_all(all: &[NodeId], of: &[NodeId]) -> bool {

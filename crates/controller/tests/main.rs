@@ -26,6 +26,7 @@ mod partition_change;
 mod partitions;
 mod quotas;
 mod reference;
+mod replica_logs;
 mod scram;
 mod steps;
 mod steps_mixed;

@@ -3,7 +3,9 @@
 //! 64 bits; `-` is "not set", `.` an empty list.
 
 use quorate_base::{NodeId, Uuid};
-use quorate_controller::partition_change::{Election, PartitionChange, PartitionContext};
+use quorate_controller::partition_change::{
+    Election, PartitionChange, PartitionContext, drop_removed_from_elr,
+};
 use quorate_controller::reassignment::Reassignment;
 use quorate_metadata::{Partition, PartitionState, RecoveryState};
 use quorate_protocol::features::{MetadataVersion, record_version};
@@ -145,14 +147,31 @@ fn version(line: &Line<'_>) -> MetadataVersion {
     MetadataVersion::from_level(line.number("mv") as i16).expect("a known level")
 }
 
-fn show(record: Option<PartitionChangeRecord>, version: MetadataVersion) -> String {
-    fn list<T: ToString>(list: &Option<Vec<T>>) -> String {
-        match list {
-            None => "-".to_owned(),
-            Some(list) if list.is_empty() => ".".to_owned(),
-            Some(list) => list.iter().map(T::to_string).collect::<Vec<_>>().join(","),
-        }
+fn list<T: ToString>(list: &Option<Vec<T>>) -> String {
+    match list {
+        None => "-".to_owned(),
+        Some(list) if list.is_empty() => ".".to_owned(),
+        Some(list) => list.iter().map(T::to_string).collect::<Vec<_>>().join(","),
     }
+}
+
+/// Kafka's answer with the one intended difference: removed replicas leave the ELR.
+fn corrected(question: &Line<'_>, answer: &str) -> String {
+    if answer == "none" {
+        return answer.to_owned();
+    }
+    let numbers = |key| Line::parse(answer).ids(key).as_deref().map(NodeId::numbers);
+    let mut change = PartitionChangeRecord {
+        replicas: numbers("replicas"),
+        eligible_leader_replicas: numbers("elr"),
+        ..Default::default()
+    };
+    drop_removed_from_elr(&partition(question), &mut change);
+    let field = |elr| format!(" elr={} ", list(&elr));
+    answer.replace(&field(numbers("elr")), &field(change.eligible_leader_replicas))
+}
+
+fn show(record: Option<PartitionChangeRecord>, version: MetadataVersion) -> String {
     let Some(record) = record else { return "none".to_owned() };
     let directories = record.directories.as_ref();
     let directories = directories.map(|it| it.iter().map(|id| id.as_u128()).collect());
@@ -183,7 +202,7 @@ fn every_partition_change_equals_kafkas() {
         let line = Line::parse(question);
         let got = show(build(&line), version(&line));
         count += 1;
-        if got != expected {
+        if got != corrected(&line, expected) {
             wrong.push(format!("{question}\n  kafka: {expected}\n  here:  {got}"));
         }
     }

@@ -34,7 +34,7 @@ pub fn accepted(request: &AnyRequest, before: &Image) -> Option<Accepted> {
     let (what, reason) = match request {
         AnyRequest::AlterPartitionReassignments(it) => (
             topics(reassigned_over(it, before)),
-            "a new reassignment adds or removes nothing where another one does, or adds a former replica in the ELR",
+            "a new reassignment adds or removes nothing where another one does",
         ),
         AnyRequest::CreatePartitions(it) => {
             let names = it.topics.iter().map(|it| it.name.clone());
@@ -139,7 +139,7 @@ fn reassigned_over(request: &AlterPartitionReassignmentsRequest, before: &Image)
     let is_over = |topic: &KStr, index: i32, target: &[NodeId]| {
         let topic = before.topics.by_name(topic);
         let partition = topic.and_then(|it| before.topics.partition(it.id, index));
-        partition.is_some_and(|it| keeps_too_much(it, target) || adds_eligible(it, target))
+        partition.is_some_and(|it| keeps_too_much(it, target))
     };
     let topics = request.topics.iter().filter(|topic| {
         topic.partitions.iter().any(|it| {
@@ -152,9 +152,15 @@ fn reassigned_over(request: &AlterPartitionReassignmentsRequest, before: &Image)
     topics.map(|it| it.name.clone()).collect()
 }
 
-/// Kafka keeps a broker in the ELR that gets its replica back, empty.
-fn adds_eligible(partition: &Partition, target: &[NodeId]) -> bool {
-    partition.elr().iter().any(|it| !partition.is_on(*it) && target.contains(it))
+/// The topics in Kafka's metadata that have a removed replica in an ELR. Any request that ends a reassignment can cause that.
+pub fn with_stray_elr(image: &Image) -> Vec<KStr> {
+    let has_stray = |id| image.topics.partitions(id).any(|(_, it)| it.has_stray_elr());
+    image
+        .topics
+        .iter_by_name()
+        .filter(|it| has_stray(it.id))
+        .map(|it| KStr::from(&it.name))
+        .collect()
 }
 
 /// Whether Kafka's mistake with a second reassignment applies. If the new target adds nothing, Kafka keeps adding all

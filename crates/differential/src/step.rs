@@ -1,6 +1,6 @@
 //! Sends one request to both controllers, and compares everything that results from it.
 
-use crate::accepted::{Accepted, What, accepted};
+use crate::accepted::{Accepted, What, accepted, with_stray_elr};
 use crate::compare::{Answer, is_of_quorum, shown_record};
 use crate::generate::Step;
 use crate::lag::{LAG, is_published};
@@ -147,6 +147,11 @@ impl Pair {
             shown = self.shown(&answers, Some(&accepted));
             self.tally.pass(accepted.reason);
             self.let_pass(topics, &before, &mut records)?;
+        }
+        let strays = with_stray_elr(self.java.image());
+        if !strays.is_empty() {
+            self.tally.pass("Kafka keeps a removed replica in the ELR");
+            self.let_pass(&strays, &before, &mut records)?;
         }
         if is_over_quota(&answers.0) != is_over_quota(&answers.1) {
             // Quotas depend on time, and the two did not get the request at the same moment.

@@ -171,7 +171,12 @@ impl Partition {
         self.elr().iter().copied().filter(|it| self.is_on(*it)).collect()
     }
 
-    /// Eligible leader replicas, as stored. A reassignment may have removed some: see [`Partition::eligible`].
+    /// Whether the ELR names a broker that is no longer a replica. Kafka's controller leaves such members.
+    pub fn has_stray_elr(&self) -> bool {
+        self.elr().iter().any(|it| !self.is_on(*it))
+    }
+
+    /// Eligible leader replicas, as stored. Kafka may have left removed ones: see [`Partition::eligible`].
     pub fn elr(&self) -> &[NodeId] {
         match &self.0 {
             Stored::Compact(it) => it.elr(),

@@ -6,7 +6,7 @@ use quorate_base::NodeId;
 
 impl PartitionState {
     /// The replicas that have all records. The ELR may also name brokers that a reassignment has removed.
-    fn complete(&self) -> Vec<NodeId> {
+    pub fn complete(&self) -> Vec<NodeId> {
         self.isr.iter().chain(&self.elr).copied().filter(|it| self.replicas.contains(it)).collect()
     }
 
@@ -15,7 +15,7 @@ impl PartitionState {
     pub fn remove_stale(&mut self, stale: &[NodeId]) -> bool {
         let is_good = |it: &NodeId| !stale.contains(it);
         let Some(heir) = self.complete().into_iter().find(is_good) else {
-            let is_unknown = self.isr.is_empty() && self.elr.is_empty();
+            let is_unknown = self.complete().is_empty();
             return is_unknown && self.last_known_elr.iter().all(is_good);
         };
         self.isr.retain(is_good);

@@ -64,8 +64,7 @@ pub struct Topics {
     leaderless: PSet<Key>,
     without_preferred_leader: PSet<Key>,
     reassigning: PSet<Key>,
-    /// Partitions with an eligible leader that is no longer a replica. A reassignment that removes the replica does not
-    /// change the ELR.
+    /// See [`Partition::has_stray_elr`].
     with_stray_elr: PSet<Key>,
     /// Number of partitions with each [`Partition::weight`] above 1.
     heavy: PMap<Reverse<usize>, usize>,
@@ -388,7 +387,7 @@ impl Topics {
         flag(&mut self.leaderless, |it| it.leader().is_none());
         flag(&mut self.without_preferred_leader, |it| !it.has_preferred_leader());
         flag(&mut self.reassigning, Partition::is_reassigning);
-        flag(&mut self.with_stray_elr, |it| it.elr().iter().any(|broker| !it.is_on(*broker)));
+        flag(&mut self.with_stray_elr, Partition::has_stray_elr);
     }
 
     fn lead_fewer(&mut self, broker: NodeId, by: usize) {

@@ -11,6 +11,7 @@ mod requested;
 
 use quorate_base::{NodeId, Now, Offset, Prng, Uuid};
 use quorate_controller::decide::broker_changes;
+use quorate_controller::partition_change::drop_removed_from_elr;
 use quorate_controller::{ControllerConfig, Draft, Env, Heartbeats, RaftView, TokenSecrets};
 use quorate_metadata::{Image, Partition, Replayer};
 use quorate_protocol::MetadataRecord;
@@ -32,6 +33,9 @@ const AMENDED_AS_KAFKA: &str = "reassignment that amends another";
 /// Kafka's index of ELRs can contain a partition twice (observed with 4.3.0). Then it writes the same change twice when
 /// a broker returns after an unclean shutdown.
 const WRITTEN_TWICE: &str = "the same change written twice";
+
+/// Kafka keeps a removed replica in the ELR. Later changes of that partition are not compared until it has left.
+const STRAY_ELR: &str = "removed replica in the ELR";
 
 type Key = (Uuid, i32);
 type Changes = BTreeMap<Key, PartitionChangeRecord>;
@@ -133,8 +137,14 @@ impl DecisionChecker {
         record: &MetadataRecord,
     ) {
         if let MetadataRecord::PartitionChange(change) = record {
-            if !self.followed(change) {
-                let (change, before) = (change.clone(), image.clone());
+            let mut change = change.clone();
+            let is_skipped = has_stray_elr(image, &change);
+            let partition = image.topics.partition(change.topic_id, change.partition_id);
+            if is_skipped || partition.is_some_and(|it| drop_removed_from_elr(it, &mut change)) {
+                *self.result.known_differences.entry(STRAY_ELR).or_default() += 1;
+            }
+            if !is_skipped && !self.followed(&change) {
+                let before = image.clone();
                 self.waiting.push(Waiting { offset, change, before, begins_batch });
             }
             return;
@@ -256,7 +266,7 @@ impl DecisionChecker {
             MetadataRecord::PartitionChange(it) => Some((key(it), it.clone())),
             _ => None,
         });
-        changes.collect()
+        changes.filter(|(_, it)| !has_stray_elr(image, it)).collect()
     }
 
     /// Checks an event whose partition changes come before its own record.
@@ -432,6 +442,13 @@ fn differing(expected: &Changes, waiting: &[Waiting]) -> usize {
     let agrees = |it: &&Waiting| expected.get(&key(&it.change)) == Some(&it.change);
     let same = waiting.iter().filter(agrees).count();
     expected.len() + waiting.len() - 2 * same
+}
+
+fn has_stray_elr(image: &Image, change: &PartitionChangeRecord) -> bool {
+    image
+        .topics
+        .partition(change.topic_id, change.partition_id)
+        .is_some_and(Partition::has_stray_elr)
 }
 
 fn key(change: &PartitionChangeRecord) -> Key {

@@ -362,6 +362,7 @@ fn may_change(
     let candidates = [partition.isr(), partition.elr(), partition.last_known_elr()];
     candidates.into_iter().flatten().any(|it| Some(*it) == returned || view.is_active(*it))
         || partition.is_reassigning()
+        || partition.has_stray_elr()
         || rules.unclean_election
         || !partition.elr().is_empty() && !keeps_elr(view, rules, partition)
 }

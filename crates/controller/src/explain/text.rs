@@ -196,8 +196,9 @@ impl Explanation {
 
     fn recovery_lines(&self) -> Vec<(&'static str, String)> {
         let mut lines = Vec::new();
+        let eligible = self.partition.eligible();
         // The fencing has left it as the last one in sync, and it has returned without the partition's directory.
-        let last = match (self.partition.isr(), self.partition.elr()) {
+        let last = match (self.partition.isr(), &eligible[..]) {
             ([], []) => self.partition.last_known_elr(),
             ([], eligible) => eligible,
             (in_sync, _) => in_sync,

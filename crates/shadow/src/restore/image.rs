@@ -143,7 +143,7 @@ fn emptied(old: &Partition, now: &Image, stale: &[NodeId]) -> PartitionState {
             *directory = Uuid::DIR_UNASSIGNED;
         }
     }
-    if !state.isr.iter().chain(&state.elr).any(is_good) {
+    if !state.complete().iter().any(is_good) {
         let first = state.replicas.iter().copied().find(is_good);
         state.isr = vec![first.unwrap_or(old.preferred())];
         (state.leader, state.elr, state.last_known_elr) = (None, Vec::new(), Vec::new());
