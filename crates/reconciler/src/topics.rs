@@ -27,7 +27,7 @@ const INTERNAL: [&str; 5] = [
 pub struct KafkaTopic {
     /// Its metadata and status.
     pub entity: Entity,
-    /// It has the annotation `strimzi.io/managed: "false"`.
+    /// It has the annotation `strimzi.io/managed`, with any value but `true`.
     pub is_unmanaged: bool,
     /// The unknown fields of its spec. One may be a retention that has slipped out of `config`.
     pub unknown_fields: Vec<String>,
