@@ -255,6 +255,12 @@ fn place(acl: &Arc<StandardAcl>) -> Place {
 }
 
 impl StandardAcl {
+    /// False if an older Kafka has stored 0 for an operation that it does not know. Such an entry has no effect. No filter can name
+    /// its operation, and Kafka's client refuses a whole response that has it.
+    pub fn has_operation(&self) -> bool {
+        self.operation != 0
+    }
+
     /// The record that creates this entry.
     pub fn to_record(&self) -> MetadataRecord {
         MetadataRecord::AccessControlEntry(AccessControlEntryRecord {

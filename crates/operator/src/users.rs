@@ -170,7 +170,7 @@ fn acls(rule: &Value) -> Vec<Acl> {
 
 fn acls_by_user(image: &Image) -> BTreeMap<String, BTreeSet<Acl>> {
     let mut all: BTreeMap<String, BTreeSet<Acl>> = BTreeMap::new();
-    for acl in image.acls.iter() {
+    for acl in image.acls.iter().filter(|it| it.has_operation()) {
         let Some(user) = acl.principal.strip_prefix("User:") else { continue };
         all.entry(user.to_owned()).or_default().insert(Acl {
             permission: acl.permission_type,
@@ -192,6 +192,21 @@ fn quotas(image: &Image, user: &str) -> BTreeMap<String, f64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn acl_without_an_operation_is_left_alone() {
+        let users = [0, 3].map(|operation| {
+            let acl = quorate_protocol::records::AccessControlEntryRecord {
+                principal: "User:a".into(),
+                operation,
+                ..Default::default()
+            };
+            let mut image = Image::empty();
+            image.apply(&acl.into()).unwrap();
+            acls_by_user(&image).len()
+        });
+        assert_eq!(users, [0, 1]);
+    }
 
     #[test]
     fn rules_get_kafkas_numbers() {

@@ -269,7 +269,11 @@ pub fn delete_acls(
         }
         filter_results.push(DeleteAclsFilterResult {
             error_message: None,
-            matching_acls: matching.into_iter().filter(|it| is_readable(it)).map(deleted).collect(),
+            matching_acls: matching
+                .into_iter()
+                .filter(|it| it.has_operation())
+                .map(deleted)
+                .collect(),
             ..Default::default()
         });
     }
@@ -286,11 +290,6 @@ fn filter_failed(error: ErrorCode, why: &str) -> DeleteAclsFilterResult {
         error_message: Some(KStr::from(why)),
         ..Default::default()
     }
-}
-
-/// An older Kafka stores an operation that it does not know as 0. Kafka's client refuses a whole response with such an entry.
-fn is_readable(acl: &StandardAcl) -> bool {
-    acl.operation != 0
 }
 
 fn deleted(acl: &StandardAcl) -> DeleteAclsMatchingAcl {
@@ -331,7 +330,7 @@ pub fn describe_acls(
     }
     let mut listed = Listed::default();
     let mut by_resource: BTreeMap<(i8, Str, i8), Vec<AclDescription>> = BTreeMap::new();
-    for acl in image.acls.iter().filter(|acl| filter.matches(acl) && is_readable(acl)) {
+    for acl in image.acls.iter().filter(|acl| filter.matches(acl) && acl.has_operation()) {
         listed.add([&acl.resource_name, &acl.principal, &acl.host].map(|it| it.len()));
         if listed.is_too_much() {
             let why = "More ACLs match than one response can hold; filter by one resource type, or one principal.";
