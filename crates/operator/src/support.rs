@@ -83,9 +83,17 @@ fn misplaced(spec: &Value) -> Vec<String> {
         .map(|it| format!("kafka.{it}"));
     let below =
         names(&kafka["config"]).into_iter().filter(is_field).map(|it| format!("kafka.config.{it}"));
+    let listeners = kafka["listeners"].as_array().into_iter().flatten().enumerate();
+    let listeners = listeners.map(|(index, it)| (format!("listeners[{index}]"), it));
+    let objects = kafka.as_object().into_iter().flatten().filter(|(name, _)| *name != "config");
+    let inside =
+        objects.map(|(name, it)| (name.clone(), it)).chain(listeners).flat_map(|(place, it)| {
+            names(it).into_iter().filter(is_suspect).map(move |it| format!("kafka.{place}.{it}"))
+        });
     above
         .chain(beside)
         .chain(below)
+        .chain(inside)
         .map(|it| format!("spec.{it} (check its indentation and its case)"))
         .collect()
 }
@@ -252,6 +260,8 @@ mod tests {
     fn misplaced_line_stops_all_changes() {
         for (spec, count) in [
             (json!({ "metadataVersion": "4.1" }), 1),
+            (json!({ "kafka": { "rack": { "log.retention.ms": -1 }, "confg": { "a.b": 1 } } }), 2),
+            (json!({ "kafka": { "listeners": [{ "type": "internal", "config": {} }] } }), 1),
             (json!({ "kafka": { "log.retention.ms": -1, "metadataversion": "4.1" } }), 2),
             (json!({ "kafka": { "config": { "metadataVersion": "4.1" } } }), 1),
             (
