@@ -109,8 +109,11 @@ impl DecisionChecker {
     /// Checks the next batch of the log. `before` is the image before it.
     pub fn batch(&mut self, before: &Image, records: &[(Offset, MetadataRecord)]) {
         let mut replayer = Replayer::new(before.clone());
+        let is_skipped =
+            |it: &_| matches!(it, MetadataRecord::PartitionChange(it) if has_stray_elr(before, it));
+        let first = records.iter().find(|(_, it)| !is_skipped(it));
         for (offset, record) in records {
-            let begins_batch = records.first().is_some_and(|(first, _)| first == offset);
+            let begins_batch = first.is_some_and(|(first, _)| first == offset);
             self.record(replayer.latest(), *offset, begins_batch, record);
             // The real replay reports records that cannot be applied.
             if replayer.apply(record).is_err() {

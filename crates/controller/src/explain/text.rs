@@ -212,6 +212,10 @@ impl Explanation {
             (some, _) => format!("when it returns: {}", joined(some, ", or ")),
         };
         lines.push(("comes back", comebacks));
+        if eligible.is_empty() && self.partition.has_stray_elr() {
+            let warning = "Kafka has left a removed replica in the ELR. While Kafka's controller leads, only a forced election helps";
+            lines.push(("warning", warning.to_owned()));
+        }
         if let Some(id) = idle.filter(|_| self.replicas.len() > 1) {
             let warning = format!(
                 "broker {id} may have a new disk. If that lacks its data, stop it NOW, and only then force an election. The controller's next election, \

@@ -140,7 +140,8 @@ fn of_partition(_: &Image, index: i32, it: &Partition) -> Value {
         "leader_epoch": it.leader_epoch(),
         "replicas": it.replicas(),
         "isr": it.isr(),
-        "elr": it.elr(),
+        "elr": it.eligible(),
+        "last_leader": it.last_known_elr().iter().find(|id| it.is_on(**id)),
         "adding": it.adding(),
         "removing": it.removing(),
     })
