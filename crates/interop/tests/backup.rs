@@ -75,9 +75,9 @@ fn lost_and_restored(name: &str, controller: Controller, is_static: bool) -> Tes
     let mut restore =
         vec!["restore", "--from", &backup, "--config", &properties, "--offset", &offset_text];
     let of_broker = cluster.broker(1).dir().display().to_string();
-    restore.extend(["--broker-dir", &of_broker]);
-    if !is_static {
-        restore.push("--standalone");
+    match is_static {
+        true => restore.push("--accept-loss"),
+        false => restore.extend(["--broker-dir", &of_broker, "--standalone"]),
     }
     // A restore refuses a directory that is not empty.
     let refused = run_quorate(&restore)?;
