@@ -3,7 +3,7 @@
 
 use crate::args::Parsed;
 use crate::failure::Failure;
-use quorate_base::{RECOVERY_EPOCH_GAP, RESTORE_OFFSET_MARGIN};
+use quorate_inspect::recover::was_recovered_since;
 use quorate_inspect::{
     ImageAt, InspectOptions, Inspection, LogState, Relation, compare_logs, inspect,
 };
@@ -73,9 +73,7 @@ fn check_continues(
     point: &RestorePoint,
 ) -> Result<(), String> {
     let (backed_up, end) = point.end_of_backup();
-    if last.at.epoch.saturating_sub(end.epoch) >= RECOVERY_EPOCH_GAP
-        || last.at.offset.saturating_sub(end.offset) >= RESTORE_OFFSET_MARGIN / 2
-    {
+    if was_recovered_since(last.at, end) {
         return Err("has followed a quorum that was restored or recovered after this backup. `quorate recover` continues from \
                     that state. To go back to the backup, use --accept-loss instead. A partition that has moved since \
                     then may lose its records".to_owned());

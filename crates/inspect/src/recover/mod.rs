@@ -28,6 +28,7 @@ mod space;
 pub use bump::{CounterBumps, LEADER_EPOCH_MARGIN, PRODUCER_ID_MARGIN};
 pub use execute::{ExecuteError, RecoveryResult, execute};
 pub(crate) use new_log::unfinished;
+pub use other_logs::was_recovered_since;
 pub use plan::{Candidate, EndpointChange, NewVoters, Plan, PlanError, Refusal, Request, plan};
 pub use probe::{Answer, ProbeResult, probe};
 pub use space::space_warnings;

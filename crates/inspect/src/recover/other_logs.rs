@@ -143,7 +143,7 @@ fn are_strangers(kept: &Inspection, other: &Inspection) -> bool {
 }
 
 /// Whether a recovery or a restore lies between the end of the other log and that of the kept one.
-fn was_recovered_since(kept: OffsetAndEpoch, other: OffsetAndEpoch) -> bool {
+pub fn was_recovered_since(kept: OffsetAndEpoch, other: OffsetAndEpoch) -> bool {
     kept.epoch.saturating_sub(other.epoch) >= RECOVERY_EPOCH_GAP
         || kept.offset.saturating_sub(other.offset) >= RESTORE_OFFSET_MARGIN / 2
 }
