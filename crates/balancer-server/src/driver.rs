@@ -273,6 +273,10 @@ impl Driver {
                 let job = self.begin_observation();
                 self.workers.observe_moves(job, entries);
             }
+            Action::ObserveForStop => {
+                let job = self.begin_observation();
+                self.workers.observe_for_stop(job);
+            }
             Action::Plan(number, parameters, restrictions) => {
                 self.workers.plan(number, parameters, restrictions);
             }

@@ -50,6 +50,7 @@ enum ObserverJob {
     Observe(u64, BTreeSet<ConfigKey>, BTreeSet<NodeId>),
     /// The same for reassignments and these entries only.
     ObserveMoves(u64, BTreeSet<ConfigKey>),
+    ObserveForStop(u64),
     Plan(RequestNumber, Box<Parameters>, Restrictions),
     Inspect(RequestNumber),
     /// The owner's record was read.
@@ -88,6 +89,10 @@ impl Workers {
                 }
                 ObserverJob::ObserveMoves(number, entries) => {
                     let result = observer.observe_moves(&entries);
+                    tell_observed(&observer, &reachable, number, result, &inputs);
+                }
+                ObserverJob::ObserveForStop(number) => {
+                    let result = observer.observe_for_stop();
                     tell_observed(&observer, &reachable, number, result, &inputs);
                 }
                 ObserverJob::Plan(number, parameters, restrictions) => {
@@ -185,6 +190,11 @@ impl Workers {
     /// See [`quorate_operations::Action::ObserveMoves`].
     pub fn observe_moves(&self, number: u64, entries: BTreeSet<ConfigKey>) {
         tell(&self.observer, ObserverJob::ObserveMoves(number, entries));
+    }
+
+    /// See [`quorate_operations::Action::ObserveForStop`].
+    pub fn observe_for_stop(&self, number: u64) {
+        tell(&self.observer, ObserverJob::ObserveForStop(number));
     }
 
     /// See [`quorate_operations::Action::Plan`].

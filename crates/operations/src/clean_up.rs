@@ -51,7 +51,8 @@ pub(crate) fn late_moves(
         let moves = view.partition(partition).is_some_and(|it| it.target.is_some());
         let home = homes.get(partition).and_then(|it| it.as_deref());
         let is_lost = |home: &[NodeId]| home.iter().any(|id| view.is_lost(*id));
-        if moves && (home != Some(to) || is_lost(to)) {
+        let is_safe = view.partition(partition).is_some_and(|it| it.is_safe_to_cancel());
+        if moves && is_safe && (home != Some(to) || is_lost(to)) {
             requests.push(KafkaRequest::CancelMove(partition.clone()));
         }
         let Some(home) = home.filter(|home| !moves && home != to) else { continue };

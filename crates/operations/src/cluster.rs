@@ -133,6 +133,8 @@ pub struct ObservedPartition {
     pub leader_epoch: Epoch,
     /// During a reassignment: the replicas that remain after it, in Kafka's order (`replicas` without those that are removed).
     pub target: Option<Vec<NodeId>>,
+    /// During a reassignment: the replicas that a cancellation would delete.
+    pub adding: Vec<NodeId>,
     /// The log directories of replicas, as far as they are known.
     pub directories: BTreeMap<NodeId, String>,
     /// The directories to which replicas are being copied within their broker (`isFutureKey` in DescribeLogDirs).
@@ -141,4 +143,12 @@ pub struct ObservedPartition {
     pub bytes: u64,
     /// The bytes that its new replicas and its target directories lacked when their brokers last listed them.
     pub bytes_to_copy: u64,
+}
+
+impl ObservedPartition {
+    /// Whether an original replica has all records, so that a cancellation of the move loses none. Kafka checks that only while
+    /// unclean elections are off.
+    pub(crate) fn is_safe_to_cancel(&self) -> bool {
+        self.leader.is_some() && self.in_sync.iter().any(|it| !self.adding.contains(it))
+    }
 }

@@ -37,7 +37,7 @@ pub(crate) fn stop(
     for (partition, state) in &view.cluster.partitions {
         if state.target.as_ref().is_some_and(|target| view.is_own(partition, target)) {
             let request = KafkaRequest::CancelMove(partition.clone());
-            match view.is_offline(partition) || view.refusal(&request).is_some() {
+            match !state.is_safe_to_cancel() || view.refusal(&request).is_some() {
                 true => still_moving.push(partition),
                 false => decision.owner.next.push(request),
             }
@@ -56,7 +56,7 @@ pub(crate) fn stop(
     finish(view, phase, operation, decision);
     if operation.phase.is_final() && !still_moving.is_empty() {
         operation.reason += &format!(
-            " Kafka cannot cancel the moves of {} now. The balancer does that as soon as it is possible.",
+            " Kafka cannot cancel the moves of {} now. The balancer does that as soon as it is possible, and loses no records. They may complete before.",
             names(&still_moving)
         );
     }

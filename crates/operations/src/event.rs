@@ -141,6 +141,8 @@ pub enum Action {
     /// The same, but only for the partitions that are being reassigned, and for these configuration entries. It must end within the
     /// send limit, and the metadata of a large cluster takes longer. Returns [`Event::Observed`].
     ObserveMoves(BTreeSet<ConfigKey>),
+    /// Like [`Action::ObserveMoves`] without entries, but also with the leaders and in-sync replicas of those partitions.
+    ObserveForStop,
     /// Make a plan for these parameters. Returns [`Event::Planned`]. If the client disconnects, the driver may give up without an
     /// event.
     Plan(RequestNumber, Parameters, Restrictions),

@@ -226,7 +226,7 @@ impl Executor {
             }
             self.stage = Stage::ObserveForStop;
             self.unrecorded_stop = UnrecordedStop::AfterRound(cx.now.time + cx.settings.poll);
-            cx.actions.extend([Action::StartTimer, Action::ObserveMoves([].into())]);
+            cx.actions.extend([Action::StartTimer, Action::ObserveForStop]);
             return;
         }
         let is_due = self.is_ending || cx.now.time >= self.wake.max(self.not_before);

@@ -145,7 +145,8 @@ fn cancel_first(
     let state = view.partition(partition)?;
     let target = state.target.as_ref().filter(|it| view.is_own(partition, it))?;
     let is_replaced = target.iter().any(|id| !from.contains(id) && !goal.to.contains(id));
-    let loses_no_copy = state.in_sync.iter().all(|id| from.contains(id));
+    let loses_no_copy =
+        state.is_safe_to_cancel() && state.in_sync.iter().all(|id| from.contains(id));
     let request = KafkaRequest::CancelMove(partition.clone());
     (is_replaced && loses_no_copy && view.refusal(&request).is_none()).then_some(request)
 }

@@ -73,8 +73,8 @@ pub(crate) fn planned_moves(contents: &Contents) -> Vec<RequestedMove> {
     planned.chain(changed).filter_map(requested).collect()
 }
 
-/// Requests that cancel the balancer's own moves. `owner` is the record that this process wrote last, or the newest one in
-/// the topic.
+/// Requests that cancel the balancer's own moves, where that is safe. `owner` is the record that this process wrote last, or the
+/// newest one in the topic.
 pub(crate) fn cancel_moves(
     cluster: &ObservedCluster,
     owner: &Owner,
@@ -82,14 +82,15 @@ pub(crate) fn cancel_moves(
 ) -> Vec<KafkaRequest> {
     let is_own = |it: &&RequestedMove| {
         let state = cluster.partitions.get(&it.partition);
-        state.is_some_and(|state| state.target.as_ref() == Some(&it.to))
+        state
+            .is_some_and(|state| state.target.as_ref() == Some(&it.to) && state.is_safe_to_cancel())
     };
     let own: BTreeSet<_> = owner.requested.union(before).filter(is_own).collect();
     own.into_iter().map(|it| KafkaRequest::CancelMove(it.partition.clone())).collect()
 }
 
 /// Requests that cancel the moves of a stopping operation while no process can become the owner. Moves of the balancer's own
-/// topics go on: they may be the repair. So do those without a leader: an added replica may be the last one in sync.
+/// topics go on: they may be the repair.
 pub(crate) fn cancel_without_owner(
     cluster: &ObservedCluster,
     contents: &Contents,
@@ -98,10 +99,7 @@ pub(crate) fn cancel_without_owner(
         return Vec::new();
     };
     let mut requests = cancel_moves(cluster, owner, &BTreeSet::new());
-    let has_leader =
-        |it: &TopicPartition| cluster.partitions.get(it).is_some_and(|it| it.leader.is_some());
-    let is_safe = |it: &TopicPartition| has_leader(it) && !is_own_topic(it);
-    requests.retain(|it| matches!(it, KafkaRequest::CancelMove(it) if is_safe(it)));
+    requests.retain(|it| matches!(it, KafkaRequest::CancelMove(it) if !is_own_topic(it)));
     requests.truncate(crate::run::REQUESTS_MAX);
     requests
 }

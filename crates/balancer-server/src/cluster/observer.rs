@@ -13,9 +13,10 @@ use quorate_operations::{
     ObservedPartition, Owner, TopicPartition, own_cordons,
 };
 use quorate_protocol::features::MetadataVersion;
-use quorate_protocol::messages::DescribeConfigsRequest;
 use quorate_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use quorate_protocol::messages::describe_configs_response::DescribeConfigsResult;
+use quorate_protocol::messages::metadata_request::MetadataRequestTopic;
+use quorate_protocol::messages::{DescribeConfigsRequest, MetadataRequest};
 use quorate_protocol::{ErrorCode, KStr};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -130,12 +131,35 @@ impl Observer {
                     replicas.iter().copied().filter(|id| !it.removing_replicas.contains(&id.0));
                 let state = ObservedPartition {
                     target: Some(stay.collect()),
+                    adding: NodeId::list(&it.adding_replicas),
                     replicas,
                     ..Default::default()
                 };
                 observed
                     .partitions
                     .insert(TopicPartition { topic: topic.name.to_string(), partition }, state);
+            }
+        }
+        Ok(observed)
+    }
+
+    /// Reads only the partitions that are being reassigned, with their leaders and in-sync replicas.
+    pub fn observe_for_stop(&mut self) -> Result<ObservedCluster, ClientError> {
+        let mut observed = self.observe_moves(&BTreeSet::new())?;
+        let names = BTreeSet::from_iter(observed.partitions.keys().map(|it| it.topic.as_str()));
+        let named =
+            |name: &str| MetadataRequestTopic { name: Some(name.into()), ..Default::default() };
+        let topics = Some(names.into_iter().map(named).collect());
+        let request =
+            MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() };
+        for topic in self.links.call_any(&request, i16::MAX, OBSERVE_TIMEOUT)?.1.topics {
+            let Some(name) = topic.name else { continue };
+            for it in topic.partitions {
+                let Ok(partition) = u32::try_from(it.partition_index) else { continue };
+                let key = TopicPartition { topic: name.to_string(), partition };
+                let Some(state) = observed.partitions.get_mut(&key) else { continue };
+                state.leader = (it.leader_id >= 0).then_some(NodeId(it.leader_id));
+                state.in_sync = NodeId::list(&it.isr_nodes);
             }
         }
         Ok(observed)
@@ -312,6 +336,7 @@ pub fn observed_cluster(state: &ClusterState) -> ObservedCluster {
                 leader: it.leader,
                 leader_epoch: it.leader_epoch,
                 target: it.is_moving().then(|| it.target()),
+                adding: it.adding.clone(),
                 ..Default::default()
             };
             observed.partitions.insert(key, observed_partition);

@@ -199,7 +199,7 @@ async fn run(kafka: Arc<Mutex<Kafka>>, mut pending: mpsc::Receiver<PendingReques
                         events.push_back(Event::Written(Waiter::Executor, WriteResult::Written));
                     }
                     Action::TakeOver => events.push_back(Event::TakenOver(Ok(()))),
-                    Action::Observe(..) | Action::ObserveMoves(_) => {
+                    Action::Observe(..) | Action::ObserveMoves(_) | Action::ObserveForStop => {
                         events.push_back(Event::Observed(Ok(kafka.observe())));
                     }
                     Action::Plan(number, parameters, _) => {

@@ -252,9 +252,10 @@ impl Driver {
                 self.restrictions = restrictions;
                 Event::Planned(number, self.make_plan(&parameters))
             }
-            Action::ObserveMoves(_) if self.is_slow => {
+            Action::ObserveMoves(_) | Action::ObserveForStop if self.is_slow => {
                 Event::Observed(Err(Failure { why: "no response in time".to_owned() }))
             }
+            Action::ObserveForStop => Event::Observed(Ok(self.cluster.clone())),
             Action::ObserveMoves(entries) => {
                 let ObservedCluster { mut partitions, mut configs, .. } = self.cluster.clone();
                 partitions.retain(|_, it| it.target.is_some());

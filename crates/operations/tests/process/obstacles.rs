@@ -49,6 +49,33 @@ fn partition_without_leader_blocks_nothing() {
     }
 }
 
+#[test]
+fn stop_keeps_the_only_replica_in_sync() {
+    for is_unwritable in [false, true] {
+        let mut driver = cluster_to_drain();
+        driver.holds_moves = true;
+        driver.task(throttled_removal());
+        driver.pass(MINUTE);
+        let state = driver.cluster.partitions.get_mut(&partition(0)).unwrap();
+        state.adding = state.target.clone().unwrap();
+        state.adding.retain(|it| !state.replicas.contains(it));
+        (state.leader, state.in_sync) = (Some(state.adding[0]), state.adding.clone());
+        let moving =
+            |it: &Driver| [0, 1].map(|id| it.cluster.partitions[&partition(id)].target.is_some());
+        driver.is_unwritable = is_unwritable;
+        driver.request(ClientRequest::Stop);
+        driver.pass(MINUTE / 10);
+        assert_eq!(moving(&driver), [true, false]);
+        driver.is_unwritable = false;
+        driver.pass(MINUTE);
+        assert_eq!(moving(&driver), [true, false]);
+
+        driver.cluster.partitions.get_mut(&partition(0)).unwrap().in_sync.push(NodeId(3));
+        driver.pass(MINUTE);
+        assert_eq!(moving(&driver), [false, false]);
+    }
+}
+
 /// The plan also moves a partition that never was on the removed broker.
 #[test]
 fn removal_completes_when_its_broker_is_empty() {

@@ -79,6 +79,15 @@ pub fn run(world: &mut World, slot: usize, time: Time, event: Event) {
                     cluster.configs.retain(|key, _| entries.contains(key));
                     events.push(Event::Observed(Ok(cluster)));
                 }
+                Action::ObserveForStop => {
+                    it.is_overtaken = false;
+                    let mut partitions = world.cluster.observe().partitions;
+                    partitions.retain(|_, it| it.target.is_some());
+                    events.push(Event::Observed(Ok(ObservedCluster {
+                        partitions,
+                        ..Default::default()
+                    })));
+                }
                 Action::ObserveMoves(entries) => {
                     it.is_overtaken = false;
                     let ObservedCluster { mut partitions, mut configs, .. } =

@@ -398,6 +398,7 @@ impl Cluster {
                 in_sync: it.replicas.iter().copied().filter(works).collect(),
                 leader: it.leader.filter(works).or_else(first_alive),
                 target: it.target.as_ref().map(|(to, _)| to.clone()),
+                adding: replicas.iter().copied().filter(|id| !it.replicas.contains(id)).collect(),
                 replicas,
             }
         };
