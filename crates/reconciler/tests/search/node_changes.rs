@@ -225,6 +225,18 @@ fn impossible_storage_changes_lose_nothing() {
 }
 
 #[test]
+fn refused_spec_never_becomes_the_fallback() {
+    let mut world = started(&[]);
+    let before = world.truth.queue.clone();
+    world.when(|it| {
+        it.truth.unsupported.required = vec!["spec.kafka.log.retention.ms".to_owned()];
+        it.truth.spec.valid_config = Some([("num.partitions".into(), "2".into())].into());
+        it.truth.spec.version = "4.4.1".into();
+    });
+    assert_eq!(world.truth.queue, before);
+}
+
+#[test]
 fn claims_follow_a_spec_with_unsupported_fields() {
     let mut world = started(&[]);
     world.truth.unsupported.required = vec!["spec.kafka.authorization".to_owned()];
