@@ -31,6 +31,8 @@ impl ClusterSpec<'_> {
         all.values_mut().for_each(|it| *it = escape(it));
         // A change that only brokers notice restarts no controller.
         all.retain(|name, _| roles.is_broker || !is_ignored(name));
+        // Controllers get these limits from the metadata, where they cannot lock anybody out. In a file, they can.
+        all.retain(|name, _| roles.is_broker || !name.starts_with("max.connection"));
         let host = self.host(name);
         let mut listeners = Vec::new();
         if roles.is_controller {
@@ -99,4 +101,18 @@ pub fn add_provider(all: &mut BTreeMap<String, String>, name: &str, class: &str)
         providers.push_str(if providers.is_empty() { "" } else { "," });
         providers.push_str(name);
     }
+}
+
+#[cfg(test)]
+#[test]
+fn controllers_get_no_connection_limits_in_their_files() {
+    const LIMIT: &str = "max.connections.per.ip";
+    let has_limit = |it: &ClusterSpec<'_>, id| {
+        it.properties(id, "it", it.seen.roles(id).unwrap(), &[]).contains_key(LIMIT)
+    };
+    let found = crate::manifests::tests::with_cluster(
+        |kafka, _| kafka["kafka"]["config"][LIMIT] = 0.into(),
+        |it| [0, 1].map(|id| has_limit(it, NodeId(id))),
+    );
+    assert_eq!(found, [true, false]);
 }
