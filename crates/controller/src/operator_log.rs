@@ -49,7 +49,10 @@ pub(crate) fn unclean_elections(before: &Image, after: &Image) -> Option<String>
     let names = diff.partitions().filter_map(|change| {
         let ((topic, index), old, new) = (change.key, change.old?, change.new?);
         let topic = after.topics.by_id(topic).filter(|_| Elections::is_unclean(old, new))?;
-        Some(format!("{}-{index} (now led by {})", topic.name, new.leader()?))
+        Some(match new.leader() {
+            Some(leader) => format!("{}-{index} (now led by {leader})", topic.name),
+            None => format!("{}-{index} (now waits for {})", topic.name, new.isr().first()?),
+        })
     });
     let names: Vec<String> = names.take(PARTITIONS_NAMED).collect();
     let more = if count > names.len() as u64 { ", ..." } else { "" };

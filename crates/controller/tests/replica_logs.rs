@@ -5,9 +5,12 @@ use crate::desk::{Desk, config};
 use crate::stage::{FOO, at, partition, with_partition};
 use quorate_base::{NodeId, Prng};
 use quorate_controller::decide::{broker_changes, isr, reassign};
+use quorate_controller::explain::{
+    Explanation, LogPosition, PartitionHistory, Scope, explain, reassignment_blockers,
+};
 use quorate_controller::reassignment::without;
 use quorate_controller::{Draft, Env};
-use quorate_metadata::RecoveryState;
+use quorate_metadata::{Elections, Partition, RecoveryState};
 use quorate_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
@@ -24,8 +27,15 @@ struct Cluster {
 }
 
 impl Cluster {
-    fn new(min_isr: usize) -> Cluster {
+    fn new(seed: u64) -> Cluster {
+        let (min_isr, is_unclean) = (1 + seed as usize % 3, seed % 4 == 3);
         let mut desk = at(Desk::with_elr());
+        desk.apply(config(
+            2,
+            "foo",
+            "unclean.leader.election.enable",
+            Some(&is_unclean.to_string()),
+        ));
         desk.apply(config(4, "", "min.insync.replicas", Some(&min_isr.to_string())));
         with_partition(&mut desk, 0, &[1, 2, 3], &[1, 2, 3]);
         Cluster { desk, min_isr, complete: BROKERS[..3].to_vec() }
@@ -37,14 +47,6 @@ impl Cluster {
 
     fn event(&mut self, decide: fn(&mut Env<'_>, &mut Draft, NodeId), broker: NodeId) {
         self.desk.decide(|env, draft, _| decide(env, draft, broker));
-        let now = partition(&self.desk, 0);
-        if let (Some(leader), RecoveryState::Recovering) =
-            (now.leader(), now.leader_recovery_state())
-        {
-            // An election that admits a loss. The leader's log is the truth from now on.
-            self.complete = vec![leader];
-            self.report_isr(vec![leader]);
-        }
     }
 
     fn report_isr(&mut self, members: Vec<NodeId>) {
@@ -95,6 +97,11 @@ impl Cluster {
                 self.event(broker_changes::on_unclean_shutdown, broker);
             }
             (_, false) => self.event(broker_changes::on_broker_unfenced, broker),
+            _ if now.leader() == Some(broker)
+                && now.leader_recovery_state() == RecoveryState::Recovering =>
+            {
+                self.report_isr(vec![broker])
+            }
             _ if !follows => {}
             _ if now.isr().contains(&broker) => self.report_isr(without(now.isr(), &[broker])),
             _ => {
@@ -105,8 +112,13 @@ impl Cluster {
     }
 
     /// Removed replicas delete their logs, and a producer writes if the leader lets it.
-    fn update_logs(&mut self) {
+    fn update_logs(&mut self, before: &Partition) {
         let now = partition(&self.desk, 0);
+        if Elections::is_unclean(before, now) {
+            // The controller reports this loss. From now on, that replica's log is enough.
+            self.complete.retain(|it| before.elr().contains(it) || before.isr().contains(it));
+            self.complete.extend(now.isr());
+        }
         self.complete.retain(|it| now.is_on(*it));
         if now.isr().len() >= self.min_isr.min(now.replicas().len()) {
             self.complete.retain(|it| now.isr().contains(it));
@@ -114,25 +126,64 @@ impl Cluster {
     }
 }
 
-#[test]
-fn only_complete_logs_are_eligible() {
-    let mut removals_with_elr = 0;
+/// Calls `check` after each step, with the partition before it. That returns whether the step has the case of interest.
+fn walk(cases_min: usize, check: impl Fn(&Cluster, &Partition) -> bool) {
+    let mut cases = 0;
     for seed in 0..600 {
-        let (mut cluster, mut prng) = (Cluster::new(1 + seed as usize % 3), Prng::new(seed));
+        let (mut cluster, mut prng) = (Cluster::new(seed), Prng::new(seed));
         for _ in 0..100 {
             let before = partition(&cluster.desk, 0).clone();
             cluster.step(&mut prng);
-            cluster.update_logs();
-            let now = partition(&cluster.desk, 0);
-            let mut trusted = now.isr().iter().chain(now.elr());
-            assert!(
-                trusted.all(|it| cluster.complete.contains(it)),
-                "seed {seed}: {before:?} became {now:?}"
-            );
-            let all_run = now.replicas().iter().all(|it| cluster.runs(*it));
-            assert!(now.leader().is_some() || !all_run, "seed {seed}: {now:?} stays offline");
-            removals_with_elr += usize::from(before.elr().iter().any(|it| !now.is_on(*it)));
+            cluster.update_logs(&before);
+            cases += usize::from(check(&cluster, &before));
         }
     }
-    assert!(removals_with_elr > 100, "{removals_with_elr}");
+    assert!(cases > cases_min, "only {cases} cases");
+}
+
+#[test]
+fn only_complete_logs_are_eligible() {
+    walk(100, |cluster, before| {
+        let now = partition(&cluster.desk, 0);
+        let mut trusted = now.isr().iter().chain(now.elr());
+        assert!(trusted.all(|it| cluster.complete.contains(it)), "{before:?} became {now:?}");
+        let all_run = now.replicas().iter().all(|it| cluster.runs(*it));
+        assert!(now.leader().is_some() || !all_run, "{now:?} stays offline");
+        before.elr().iter().any(|it| !now.is_on(*it))
+    });
+}
+
+#[test]
+fn move_is_stuck_unless_a_replica_can_catch_up() {
+    walk(100, |cluster, _| {
+        let now = partition(&cluster.desk, 0);
+        let copies = now.replicas().iter().any(|it| cluster.runs(*it) && !now.isr().contains(it));
+        let is_idle = now.is_reassigning() && !copies;
+        let blockers = reassignment_blockers(&cluster.desk.image, now);
+        assert!(!is_idle || blockers.iter().any(|it| it.is_stuck()), "{now:?}");
+        is_idle
+    });
+}
+
+fn explained(desk: &Desk) -> Explanation {
+    let mut history = PartitionHistory::new(Scope::Incomplete);
+    history.begin(desk.image.clone(), LogPosition { offset: 0, epoch: 0, time_ms: 0 });
+    explain(&history, &desk.config, desk.image.topics.by_id(FOO).unwrap(), 0).unwrap()
+}
+
+#[test]
+fn explain_warns_if_a_start_lets_another_broker_lead() {
+    walk(30, |cluster, _| {
+        let now = partition(&cluster.desk, 0);
+        let (None, [eligible]) = (now.leader(), now.elr()) else { return false };
+        let mut next = Cluster::new(0);
+        next.desk.image = cluster.desk.image.clone();
+        next.event(broker_changes::on_unclean_shutdown, *eligible);
+        let Some(leader) = partition(&next.desk, 0).leader() else { return false };
+        let it = explained(&cluster.desk);
+        let warns =
+            it.lines().iter().any(|(_, it)| it.contains(&format!("broker {leader} led last")));
+        assert!(warns || it.rules.unclean_election, "{now:?}");
+        warns
+    });
 }

@@ -20,6 +20,10 @@ impl Elections {
     /// election, because its ISR never changes again. Each later clean restart of the broker elects the leader from the
     /// eligible replicas, and the partition is still `Recovering`.
     pub(crate) fn note(&mut self, old: &Partition, new: &Partition) {
+        if is_unclean_cancellation(old, new) {
+            self.unclean += 1;
+            return;
+        }
         let Some(leader) = new.leader() else { return };
         if old.leader() == Some(leader) || old.isr().contains(&leader) {
             return;
@@ -49,6 +53,15 @@ impl Elections {
             from_eligible: self.from_eligible.saturating_sub(earlier.from_eligible),
         }
     }
+}
+
+/// Whether a cancelled reassignment has put a replica into the ISR that may lack records. Kafka does not mark it as `Recovering`.
+fn is_unclean_cancellation(old: &Partition, new: &Partition) -> bool {
+    let is_cancelled = !new.is_reassigning()
+        && (old.removing().iter().any(|it| new.is_on(*it))
+            || old.adding().iter().any(|it| !new.is_on(*it) && !old.removing().contains(it)));
+    is_cancelled
+        && matches!(new.isr(), [only] if !old.isr().contains(only) && !old.elr().contains(only))
 }
 
 #[cfg(test)]

@@ -195,8 +195,14 @@ impl Health {
         }
         if !report.fenced_brokers.is_empty() {
             let ids = list(&report.fenced_brokers);
+            let caution = match report.without_leader {
+                0 => "",
+                _ => {
+                    ". First read the warnings of `quorate explain TOPIC-PARTITION` if any broker has lost a disk"
+                }
+            };
             self.problems.push(format!(
-                "Brokers are fenced: {ids}. Start them, or unregister those that are permanently gone"
+                "Brokers are fenced: {ids}. Start them, or unregister those that are permanently gone{caution}"
             ));
         }
         if report.awaits_copy {

@@ -2,7 +2,7 @@
 
 use crate::reassignment::without;
 use quorate_base::{Epoch, NodeId, Offset};
-use quorate_metadata::{Image, Partition, RecoveryState};
+use quorate_metadata::{Elections, Image, Partition};
 
 /// A record's position in the metadata log.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
@@ -106,11 +106,7 @@ impl Change {
 
     /// Whether the new leader may lack acknowledged records.
     pub fn is_unclean(&self) -> bool {
-        let Some(leader) = self.after.leader() else { return false };
-        self.after.leader() != self.before.leader()
-            && self.after.leader_recovery_state() == RecoveryState::Recovering
-            && !self.before.isr().contains(&leader)
-            && !self.before.elr().contains(&leader)
+        Elections::is_unclean(&self.before, &self.after)
     }
 
     /// The cause, if the log has no broker event next to the change.

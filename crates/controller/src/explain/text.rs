@@ -70,7 +70,9 @@ impl Display for ReassignmentBlocker {
             ReassignmentBlocker::CatchUp(id) => {
                 write!(f, "broker {id} to catch up with the leader")
             }
-            ReassignmentBlocker::Report => f.write_str("the leader to report its replicas in sync"),
+            ReassignmentBlocker::NextChange => {
+                f.write_str("the next change of the partition: request the same reassignment again")
+            }
         }
     }
 }
@@ -203,7 +205,11 @@ impl Explanation {
             ([], eligible) => eligible,
             (in_sync, _) => in_sync,
         };
-        let idle = self.forced.filter(|it| last.contains(it));
+        let running = |ids: &[NodeId]| {
+            let live = self.replicas.iter().filter(|it| it.standing == ReplicaAvailability::Live);
+            live.map(|it| it.broker).find(|it| ids.contains(it))
+        };
+        let idle = running(last);
         let comebacks = match (self.comebacks.as_slice(), idle) {
             ([], Some(id)) => {
                 format!("with the next election: broker {id} runs, and was in sync last")
@@ -220,6 +226,15 @@ impl Explanation {
             let warning = format!(
                 "broker {id} may have a new disk. If that lacks its data, stop it NOW, and only then force an election. The controller's next election, \
                  usually within five minutes, makes it the leader. The other replicas then delete the records that it lacks"
+            );
+            lines.push(("warning", warning));
+        }
+        let heir = running(self.partition.last_known_elr());
+        if let Some(id) = heir.filter(|_| idle.is_none() && !eligible.is_empty()) {
+            let others = list(&eligible);
+            let warning = format!(
+                "broker {id} led last, and has crashed or lost its disk since. If it lacks its data, stop it BEFORE you start {others}. \
+                 If all eligible brokers have crashed too, {id} leads at once, and the other replicas delete the records that it lacks"
             );
             lines.push(("warning", warning));
         }

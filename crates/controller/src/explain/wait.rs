@@ -14,14 +14,14 @@ pub enum ReassignmentBlocker {
     Broker(NodeId, ReplicaAvailability),
     /// This replica has to catch up with the leader.
     CatchUp(NodeId),
-    /// All replicas are in sync, but the leader has not reported it yet.
-    Report,
+    /// An election has put the last missing replica into the ISR. As in Kafka, only the next change completes the reassignment.
+    NextChange,
 }
 
 impl ReassignmentBlocker {
     /// True if an operator has to act.
     pub fn is_stuck(self) -> bool {
-        matches!(self, ReassignmentBlocker::Leader | ReassignmentBlocker::Broker(..))
+        !matches!(self, ReassignmentBlocker::CatchUp(_))
     }
 }
 
@@ -35,7 +35,7 @@ pub fn reassignment_blockers(image: &Image, partition: &Partition) -> Vec<Reassi
     }
     let missing = Reassignment::ongoing(partition).missing(partition.isr());
     if missing.is_empty() {
-        return vec![ReassignmentBlocker::Report];
+        return vec![ReassignmentBlocker::NextChange];
     }
     let of = |id: NodeId| match standing(image, partition, id) {
         ReplicaAvailability::Live => ReassignmentBlocker::CatchUp(id),

@@ -182,7 +182,7 @@ pub static METRICS: &[Metric] = &[
     row("quorate_image_partitions_under_replicated", Gauge, "Other partitions with fewer replicas in sync than they should have.", |s| count(s.problems.under_replicated)),
     row("quorate_image_partitions_preferred_imbalance", Gauge, "Partitions that their first replica does not lead.", |s| count(s.image.topics.count_not_preferred())),
     row("quorate_image_partitions_reassigning", Gauge, "Partitions to which replicas are being added or from which they are being removed.", |s| count(s.image.topics.reassigning().count())),
-    row("quorate_image_partitions_reassigning_stuck", Gauge, "Reassignments that are stuck: they wait for a leader, or for a broker or directory that is offline.", |s| count(s.moves.stuck)),
+    row("quorate_image_partitions_reassigning_stuck", Gauge, "Reassignments that are stuck: they wait for a leader, for a broker or directory that is offline, or for a repeated request.", |s| count(s.moves.stuck)),
     row("quorate_reassignment_oldest_seconds", Gauge, "Age of the oldest reassignment, at most the uptime of this process; 0 if there is none.", |s| number(s.moves.oldest_seconds)),
     row("quorate_image_acls", Gauge, "Access control entries.", |s| count(s.image.acls.len())),
     row("quorate_image_hash", Gauge, "The lower 48 bits of the hash of the metadata at quorate_image_hash_offset. Equal content has equal hashes on each node. Updated at most once per minute.", |s| maybe(s.hash.map(|(_, hash)| (hash & 0xffff_ffff_ffff) as f64))),
