@@ -90,8 +90,11 @@ fn next_queue(seen: &Observed, now_ms: i64) -> Queue {
     queue.epoch = seen.epoch;
     adoption::accept(seen, &mut queue);
     shape::accept(seen, &mut queue);
-    versions::accept(seen, &mut queue);
-    settings::accept(seen, &mut queue);
+    // A spec with a misplaced line has a default in its place. That must not become the last valid value.
+    if seen.unsupported.required.is_empty() {
+        versions::accept(seen, &mut queue);
+        settings::accept(seen, &mut queue);
+    }
     if queue == seen.queue {
         voters::found(seen, &mut queue);
     }

@@ -56,10 +56,6 @@ fn must_wait(seen: &Observed, stored: &Values, name: &str) -> bool {
 
 /// Stores the names of the settings before they are set, and forgets them after they are deleted.
 pub(crate) fn accept(seen: &Observed, queue: &mut Queue) {
-    // A spec with a misplaced line lacks that setting. It must not become the last valid one.
-    if !seen.unsupported.required.is_empty() {
-        return;
-    }
     queue
         .settings
         .retain(|name| seen.metadata.as_ref().is_none_or(|it| it.settings.contains_key(name)));

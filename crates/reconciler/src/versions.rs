@@ -24,10 +24,6 @@ pub(crate) fn accept(seen: &Observed, queue: &mut Queue) {
         let last = seen.kafka.as_ref().and_then(|it| it.kafka_version.clone());
         queue.kafka_version = last.filter(|it| newest(it).is_some());
     }
-    // If the release is a misplaced line, the spec has the default.
-    if queue.kafka_version.is_some() && !seen.unsupported.required.is_empty() {
-        return;
-    }
     let Some(readable) = newest(&seen.spec.version) else { return };
     // Without a look at the cluster, only an upgrade is safe.
     let needed = current(seen).or_else(|| newest(queue.kafka_version.as_ref()?));
