@@ -56,7 +56,7 @@ pub(crate) fn stop(
     finish(view, phase, operation, decision);
     if operation.phase.is_final() && !still_moving.is_empty() {
         operation.reason += &format!(
-            " Kafka cannot cancel the moves of {} now. The balancer does that as soon as it is possible and safe, unless they complete first.",
+            " The balancer cannot cancel the moves of {} now. It does that as soon as it is possible and safe, unless they complete first.",
             names(&still_moving)
         );
     }

@@ -427,9 +427,9 @@ impl Executor {
                 let owner = in_topic.filter(|_| !self.is_owner).unwrap_or(&self.owner);
                 let mut own = self.last_requested.clone();
                 own.extend(if self.is_owner { Vec::new() } else { planned_moves(cx.contents) });
-                let requests = cancel_moves(&cluster, owner, &own);
+                let (requests, moving) = cancel_moves(&cluster, owner, &own);
                 // Without the owner's record, own moves are not known yet.
-                if requests.is_empty() && (self.is_owner || owner != &Owner::default()) {
+                if moving == 0 && (self.is_owner || owner != &Owner::default()) {
                     self.unrecorded_stop = UnrecordedStop::Done;
                 } else if !requests.is_empty() {
                     let count = requests.len();

@@ -73,20 +73,20 @@ pub(crate) fn planned_moves(contents: &Contents) -> Vec<RequestedMove> {
     planned.chain(changed).filter_map(requested).collect()
 }
 
-/// Requests that cancel the balancer's own moves, where that is safe. `owner` is the record that this process wrote last, or the
-/// newest one in the topic.
+/// Requests that cancel the balancer's own moves, where that is safe, and the number of all its moves. `owner` is the record
+/// that this process wrote last, or the newest one in the topic.
 pub(crate) fn cancel_moves(
     cluster: &ObservedCluster,
     owner: &Owner,
     before: &BTreeSet<RequestedMove>,
-) -> Vec<KafkaRequest> {
+) -> (Vec<KafkaRequest>, usize) {
     let is_own = |it: &&RequestedMove| {
         let state = cluster.partitions.get(&it.partition);
-        state
-            .is_some_and(|state| state.target.as_ref() == Some(&it.to) && state.is_safe_to_cancel())
+        state.is_some_and(|state| state.target.as_ref() == Some(&it.to))
     };
     let own: BTreeSet<_> = owner.requested.union(before).filter(is_own).collect();
-    own.into_iter().map(|it| KafkaRequest::CancelMove(it.partition.clone())).collect()
+    let safe = own.iter().filter(|it| cluster.partitions[&it.partition].is_safe_to_cancel());
+    (safe.map(|it| KafkaRequest::CancelMove(it.partition.clone())).collect(), own.len())
 }
 
 /// Requests that cancel the moves of a stopping operation while no process can become the owner. Moves of the balancer's own
@@ -98,7 +98,7 @@ pub(crate) fn cancel_without_owner(
     let Some((_, owner)) = contents.owner.as_ref().filter(|_| contents.is_stopping()) else {
         return Vec::new();
     };
-    let mut requests = cancel_moves(cluster, owner, &BTreeSet::new());
+    let (mut requests, _) = cancel_moves(cluster, owner, &BTreeSet::new());
     requests.retain(|it| matches!(it, KafkaRequest::CancelMove(it) if !is_own_topic(it)));
     requests.truncate(crate::run::REQUESTS_MAX);
     requests

@@ -66,8 +66,7 @@ fn stop_keeps_the_only_replica_in_sync() {
         driver.request(ClientRequest::Stop);
         driver.pass(MINUTE / 10);
         assert_eq!(moving(&driver), [true, false]);
-        driver.is_unwritable = false;
-        driver.pass(MINUTE);
+        driver.pass(MINUTE / 10);
         assert_eq!(moving(&driver), [true, false]);
 
         driver.cluster.partitions.get_mut(&partition(0)).unwrap().in_sync.push(NodeId(3));
