@@ -282,7 +282,7 @@ groups:
         for: 15m
         labels: { severity: warn }
         annotations:
-          summary: "{{ $value }} reassignments in {{ $labels.cluster }} are blocked by an offline broker, log directory or leader."
+          summary: "{{ $value }} reassignments in {{ $labels.cluster }} are blocked by an offline broker, log directory or leader, or must be requested again."
           runbook: docs/guide/monitor.md#quoratereassignmentstuck
       - alert: QuorateReassignmentLong
         expr: 'max by (cluster) (quorate_image_partitions_reassigning{job="quorate"}) > 0'

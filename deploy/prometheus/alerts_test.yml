@@ -752,7 +752,7 @@ tests:
         exp_alerts:
           - exp_labels: { cluster: 'main', severity: warn }
             exp_annotations:
-              summary: 3 reassignments in main are blocked by an offline broker, log directory or leader.
+              summary: 3 reassignments in main are blocked by an offline broker, log directory or leader, or must be requested again.
               runbook: docs/guide/monitor.md#quoratereassignmentstuck
   - name: a move that takes a day
     interval: 4m

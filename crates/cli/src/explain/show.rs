@@ -118,6 +118,9 @@ pub fn reassignments(all: &[Explanation], now_ms: i64) -> String {
     if all.iter().any(|it| quorate_controller::reassignment::Revert::of(&it.partition).unclean) {
         text += "Do not cancel one that has no original replica in sync: that needs an unclean election. Bring its brokers back first\n";
     }
+    if all.iter().any(|it| it.waits.contains(&ReassignmentBlocker::NextChange)) {
+        text += "One that waits for the next change needs neither: the same request completes it at once\n";
+    }
     text
 }
 

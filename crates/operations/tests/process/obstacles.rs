@@ -64,9 +64,7 @@ fn stop_keeps_the_only_replica_in_sync() {
             |it: &Driver| [0, 1].map(|id| it.cluster.partitions[&partition(id)].target.is_some());
         driver.is_unwritable = is_unwritable;
         driver.request(ClientRequest::Stop);
-        driver.pass(MINUTE / 10);
-        assert_eq!(moving(&driver), [true, false]);
-        driver.pass(MINUTE / 10);
+        driver.pass(if is_unwritable { MINUTE / 10 } else { MINUTE });
         assert_eq!(moving(&driver), [true, false]);
 
         driver.cluster.partitions.get_mut(&partition(0)).unwrap().in_sync.push(NodeId(3));
