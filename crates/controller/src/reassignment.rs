@@ -62,6 +62,12 @@ impl Reassignment {
         missing
     }
 
+    /// Whether the partition's reassignment lacks nothing, so that any change completes it. Only an election leaves that state.
+    pub fn is_overdue(partition: &Partition) -> bool {
+        partition.is_reassigning()
+            && Reassignment::ongoing(partition).complete(partition.isr()).is_some()
+    }
+
     /// The final replicas and ISR, once no replica is missing. `None` before that, or without a reassignment.
     pub fn complete(&self, isr: &[NodeId]) -> Option<Completed> {
         if self.removing.is_empty() && self.adding.is_empty() {

@@ -3,19 +3,22 @@
 
 use crate::desk::{Desk, config};
 use crate::stage::{FOO, at, partition, with_partition};
-use quorate_base::{NodeId, Prng};
-use quorate_controller::decide::{broker_changes, isr, reassign};
+use quorate_base::{NodeId, Prng, Uuid};
+use quorate_controller::decide::{broker_changes, directories, isr, reassign};
 use quorate_controller::explain::{
     Explanation, LogPosition, PartitionHistory, Scope, explain, reassignment_blockers,
 };
-use quorate_controller::reassignment::without;
+use quorate_controller::reassignment::{Reassignment, without};
 use quorate_controller::{Draft, Env};
 use quorate_metadata::{Elections, Partition, RecoveryState};
 use quorate_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
 use quorate_protocol::messages::alter_partition_request::{BrokerState, PartitionData, TopicData};
-use quorate_protocol::messages::{AlterPartitionReassignmentsRequest, AlterPartitionRequest};
+use quorate_protocol::messages::{
+    AlterPartitionReassignmentsRequest, AlterPartitionRequest, AssignReplicasToDirsRequest,
+    assign_replicas_to_dirs_request as assign,
+};
 
 const BROKERS: [NodeId; 4] = [NodeId(1), NodeId(2), NodeId(3), NodeId(4)];
 
@@ -81,6 +84,32 @@ impl Cluster {
         self.desk.decide(|env, draft, context| {
             reassign::alter_partition_reassignments(env, draft, context, &request)
         });
+    }
+
+    fn lose_replica(&mut self, broker: NodeId) {
+        let topics = vec![assign::TopicData {
+            topic_id: FOO,
+            partitions: vec![Default::default()],
+            ..Default::default()
+        }];
+        let directories =
+            vec![assign::DirectoryData { id: Uuid::DIR_LOST, topics, ..Default::default() }];
+        let request = AssignReplicasToDirsRequest {
+            broker_id: broker.0,
+            broker_epoch: 100 + i64::from(broker.0),
+            directories,
+            ..Default::default()
+        };
+        self.desk.decide(|env, draft, context| {
+            directories::assign_replicas_to_dirs(env, draft, context, &request)
+        });
+    }
+
+    /// A cluster with the same metadata, to try something out.
+    fn copy(&self) -> Cluster {
+        let mut copy = Cluster::new(0);
+        copy.desk.image = self.desk.image.clone();
+        copy
     }
 
     fn step(&mut self, prng: &mut Prng) {
@@ -165,6 +194,20 @@ fn move_is_stuck_unless_a_replica_can_catch_up() {
     });
 }
 
+#[test]
+fn lost_disk_of_the_last_in_sync_removes_no_replica() {
+    walk(30, |cluster, before| {
+        let now = partition(&cluster.desk, 0);
+        let ([last], true) = (now.isr(), now != before) else { return false };
+        let mut next = cluster.copy();
+        next.lose_replica(*last);
+        let after = partition(&next.desk, 0);
+        assert_eq!(after.directory_on(*last), Some(Uuid::DIR_LOST));
+        assert_eq!(after.replicas(), now.replicas(), "{now:?}");
+        Reassignment::is_overdue(now)
+    });
+}
+
 fn explained(desk: &Desk) -> Explanation {
     let mut history = PartitionHistory::new(Scope::Incomplete);
     history.begin(desk.image.clone(), LogPosition { offset: 0, epoch: 0, time_ms: 0 });
@@ -176,14 +219,27 @@ fn explain_warns_if_a_start_lets_another_broker_lead() {
     walk(30, |cluster, _| {
         let now = partition(&cluster.desk, 0);
         let (None, [eligible]) = (now.leader(), now.elr()) else { return false };
-        let mut next = Cluster::new(0);
-        next.desk.image = cluster.desk.image.clone();
+        let mut next = cluster.copy();
         next.event(broker_changes::on_unclean_shutdown, *eligible);
         let Some(leader) = partition(&next.desk, 0).leader() else { return false };
         let it = explained(&cluster.desk);
         let warns =
             it.lines().iter().any(|(_, it)| it.contains(&format!("broker {leader} led last")));
         assert!(warns || it.rules.unclean_election, "{now:?}");
+        warns
+    });
+}
+
+#[test]
+fn explain_warns_of_an_empty_disk_whenever_it_awaits_a_broker() {
+    walk(100, |cluster, before| {
+        let now = partition(&cluster.desk, 0);
+        if now == before || now.leader().is_some() || now.replicas().len() == 1 {
+            return false;
+        }
+        let it = explained(&cluster.desk);
+        let warns = it.lines().iter().any(|(_, it)| it.contains("only with its data"));
+        assert_eq!(warns, !it.comebacks.is_empty(), "{now:?}");
         warns
     });
 }

@@ -2,12 +2,15 @@
 //! in `docs/differences.md`.
 
 use quorate_base::{NodeId, Uuid};
+use quorate_controller::cluster_view::directory_is_online;
+use quorate_controller::reassignment::Reassignment;
 use quorate_metadata::{ConfigResourceKind, Image, Partition};
 use quorate_protocol::messages::{
-    AlterConfigsRequest, AlterPartitionReassignmentsRequest, CreateTopicsRequest,
-    DescribeConfigsRequest,
+    AlterConfigsRequest, AlterPartitionReassignmentsRequest, AssignReplicasToDirsRequest,
+    CreateTopicsRequest, DescribeConfigsRequest,
 };
 use quorate_protocol::{AnyRequest, AnyResponse, KStr};
+use std::collections::BTreeSet;
 
 /// An accepted difference that a request causes.
 #[derive(Debug)]
@@ -43,6 +46,10 @@ pub fn accepted(request: &AnyRequest, before: &Image) -> Option<Accepted> {
                 "partitions are added to a topic whose partitions have not all as many replicas",
             )
         }
+        AnyRequest::AssignReplicasToDirs(it) => (
+            topics(with_overdue_move(it, before)),
+            "a replica in an offline directory completes no reassignment",
+        ),
         AnyRequest::CreateTopics(it) => (
             is_for_leaving(it, before).then_some(What::Rest),
             "Kafka may place all replicas on brokers that are shutting down, and then creates no topic",
@@ -133,6 +140,20 @@ fn is_uneven(topic: &KStr, before: &Image) -> bool {
     let mut sizes = before.topics.partitions(topic.id).map(|(_, it)| it.replicas().len());
     let first = sizes.next();
     sizes.any(|it| Some(it) != first)
+}
+
+fn with_overdue_move(request: &AssignReplicasToDirsRequest, before: &Image) -> Vec<KStr> {
+    let Some(broker) = before.cluster.broker(NodeId(request.broker_id)) else { return Vec::new() };
+    let offline =
+        request.directories.iter().filter(|it| !directory_is_online(it.id, &broker.directories));
+    let topics = offline.flat_map(|it| &it.topics).filter(|topic| {
+        let named = topic.partitions.iter().map(|it| it.partition_index);
+        named
+            .filter_map(|it| before.topics.partition(topic.topic_id, it))
+            .any(Reassignment::is_overdue)
+    });
+    let ids = BTreeSet::from_iter(topics.map(|it| it.topic_id));
+    ids.into_iter().filter_map(|id| Some(KStr::from(&before.topics.by_id(id)?.name))).collect()
 }
 
 fn reassigned_over(request: &AlterPartitionReassignmentsRequest, before: &Image) -> Vec<KStr> {

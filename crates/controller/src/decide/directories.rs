@@ -1,8 +1,9 @@
 //! AssignReplicasToDirs: a broker reports which of its directories hold its replicas (KIP-858).
 
 use crate::cluster_view::{ClusterView, ElectionConfigCache, directory_is_online, push_all};
-use crate::decide::broker_changes;
+use crate::decide::broker_changes::{self, Known};
 use crate::partition_change::PartitionChange;
+use crate::reassignment::Reassignment;
 use crate::request_size::{REPORTED_MAX, charge};
 use crate::{Draft, Env, RequestContext};
 use quorate_base::{NodeId, Uuid};
@@ -12,6 +13,7 @@ use quorate_protocol::messages::assign_replicas_to_dirs_response::{
     DirectoryData, PartitionData, TopicData,
 };
 use quorate_protocol::messages::{AssignReplicasToDirsRequest, AssignReplicasToDirsResponse};
+use quorate_protocol::records::PartitionChangeRecord;
 use std::collections::BTreeSet;
 
 /// Writes the directories. Replicas in a directory that is offline leave their ISRs. Partitions after the first 10,000 are
@@ -42,9 +44,15 @@ pub fn assign_replicas_to_dirs(
     let (directories, chosen) = check_all(&image, broker, request);
     let view = ClusterView::new(&image, env.config).without(&leaving);
     let mut rules = ElectionConfigCache::new(&view);
+    let offline = chosen.iter().filter(|(_, it)| !directory_is_online(*it, &online));
+    let offline = offline.map(|(partition, _)| *partition).collect::<BTreeSet<_>>();
     let mut changes = Vec::new();
     for ((topic, index), directory) in &chosen {
         let known = image.topics.partition(*topic, *index).expect("it was just found");
+        if offline.contains(&(*topic, *index)) && Reassignment::is_overdue(known) {
+            changes.push(only_directory((*topic, *index, known), broker, *directory));
+            continue;
+        }
         changes.extend(view.with_partition_context(known, rules.rules(*topic), |around| {
             PartitionChange::new(known, *topic, *index, around)
                 .directory(broker, *directory)
@@ -52,11 +60,21 @@ pub fn assign_replicas_to_dirs(
         }));
     }
     push_all(draft, changes);
-    let offline = chosen.into_iter().filter(|(_, it)| !directory_is_online(*it, &online));
-    let offline = offline.map(|(partition, _)| partition).collect::<BTreeSet<_>>();
     let offline = offline.into_iter().collect();
     push_all(draft, broker_changes::leave_isr(&view, broker, offline));
     AssignReplicasToDirsResponse { directories, ..Default::default() }
+}
+
+/// A change that completes no reassignment. That could remove the last good replica in favour of the one that has just failed.
+fn only_directory(
+    (topic_id, partition_id, partition): Known<'_>,
+    broker: NodeId,
+    directory: Uuid,
+) -> PartitionChangeRecord {
+    let pairs = partition.replicas().iter().zip(partition.directories());
+    let directories =
+        Some(pairs.map(|(id, old)| if *id == broker { directory } else { *old }).collect());
+    PartitionChangeRecord { topic_id, partition_id, directories, ..Default::default() }
 }
 
 /// A partition (topic and index), and the directory of its replica.

@@ -249,6 +249,11 @@ impl Explanation {
             );
             lines.push(("warning", warning));
         }
+        if complete.is_empty() && !self.comebacks.is_empty() && self.replicas.len() > 1 {
+            let warning = "start a broker only with its data. If it has lost its disk, force an election first: it would lead, and the other \
+                           replicas would delete their records";
+            lines.push(("warning", warning.to_owned()));
+        }
         if last.is_empty() && self.replicas.len() > 1 {
             let warning = "no replica is known to be complete, as after a change of min.insync.replicas during the outage. Those that were \
                            in sync last probably are. Before you force an election, stop the others: it takes the first one that runs";
