@@ -105,7 +105,9 @@ pub fn plan_topics(
     for (name, rivals) in &mut rivals {
         rivals.sort_by_key(|it| {
             let Entity { is_deleted, claim, created_ms, name: own, .. } = &it.entity;
-            (*is_deleted, claim.as_ref() != Some(name), *created_ms, own.clone())
+            // A resource that has got another cluster's label brings its claim along.
+            let is_foreign = it.id.zip(existing(name)).is_some_and(|(id, topic)| id != topic.id);
+            (*is_deleted, claim.as_ref() != Some(name), is_foreign, *created_ms, own.clone())
         });
     }
     let step = |resource: &KafkaTopic| {
@@ -436,4 +438,28 @@ mod tests {
         }
         assert_eq!(next("__heartbeat", true), None);
     }
+}
+
+#[cfg(test)]
+#[test]
+fn claim_from_another_cluster_takes_no_topic() {
+    let resource = |number: u8| KafkaTopic {
+        entity: Entity {
+            name: number.to_string(),
+            created_ms: number.into(),
+            is_held: true,
+            claim: Some("t".into()),
+            ..Default::default()
+        },
+        id: Some(Uuid([number; 16])),
+        topic: "t".into(),
+        ..Default::default()
+    };
+    let topic =
+        ExistingTopic { id: Uuid([2; 16]), partitions: 1, replicas: vec![1], settings: [].into() };
+    let steps = plan_topics(&[resource(1), resource(2)], Ok(&[("t".to_owned(), topic)].into()));
+    let conflicts = steps
+        .iter()
+        .map(|it| matches!(it, Step::Report(it) if it.reason == Reason::ResourceConflict));
+    assert_eq!(Vec::from_iter(conflicts), [true, false]);
 }
