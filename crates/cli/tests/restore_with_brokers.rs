@@ -3,12 +3,7 @@
 use crate::support::running::{self, Running};
 use crate::support::{Answer, Node, quorate};
 use quorate_base::NodeId;
-use quorate_client::{Connection, Options};
 use quorate_inspect::{InspectOptions, inspect};
-use quorate_protocol::messages::AlterPartitionReassignmentsRequest;
-use quorate_protocol::messages::alter_partition_reassignments_request::{
-    ReassignablePartition, ReassignableTopic,
-};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -41,10 +36,7 @@ fn restore(from: &Path, node: &Node, brokers: &[&Path]) -> Answer {
 #[test]
 fn replica_that_was_removed_after_the_backup_does_not_return() {
     let (old, from) = backed_up();
-    let partitions = vec![ReassignablePartition { replicas: Some(vec![12]), ..Default::default() }];
-    let topics = vec![ReassignableTopic { name: "t".into(), partitions, ..Default::default() }];
-    let request = AlterPartitionReassignmentsRequest { topics, ..Default::default() };
-    Connection::connect(&old.address, Options::default()).unwrap().call(request).unwrap();
+    old.reassign("t", &[12]);
     old.create("later", &[11]);
     let (broker, _) = old.stop();
 

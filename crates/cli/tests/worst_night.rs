@@ -5,7 +5,7 @@ use crate::support::{DEADLINE, http_get, quorate, wait_for};
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use quorate_client::{Connection, Options};
-use quorate_protocol::messages::BrokerRegistrationRequest;
+use quorate_protocol::messages::{BrokerRegistrationRequest, UnregisterBrokerRequest};
 use quorate_security::outgoing::{ClientSecurity, OutgoingSettings};
 use quorate_security::settings::Protocol;
 use quorate_testkit::free_port;
@@ -286,4 +286,15 @@ fn following_history_reads_a_moved_controller_once() {
     Command::new("kill").arg(child.id().to_string()).status().unwrap();
     child.wait().unwrap();
     assert!(next.as_ref().is_some_and(|it| it.contains("User:after")), "{next:?}");
+}
+
+#[test]
+fn status_counts_a_move_to_an_unregistered_broker() {
+    let leader = alone(&["broker.session.timeout.ms=600000"]);
+    let _brokers = [leader.broker(11, 1), leader.broker(12, 1)];
+    leader.create("t", &[11]);
+    leader.reassign("t", &[12]);
+    let request = UnregisterBrokerRequest { broker_id: 12, ..Default::default() };
+    Connection::connect(&leader.address, Options::default()).unwrap().call(request).unwrap();
+    leader.status_with("Reassignments that are stuck: 1");
 }

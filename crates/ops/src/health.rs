@@ -193,6 +193,12 @@ impl Health {
                 self.problems.push(format!("Partitions {what}: {count}. `quorate explain partitions` shows which ones, and why"));
             }
         }
+        if report.stuck_moves > 0 {
+            self.problems.push(format!(
+                "Reassignments that are stuck: {}. `quorate explain reassignments` shows what they wait for",
+                report.stuck_moves
+            ));
+        }
         if !report.fenced_brokers.is_empty() {
             let ids = list(&report.fenced_brokers);
             let caution = match report.without_leader {

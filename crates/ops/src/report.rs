@@ -130,6 +130,8 @@ pub struct NodeReport {
     pub below_min_isr: usize,
     /// Other partitions with replicas that are not in sync.
     pub lack_replicas: usize,
+    /// Reassignments that will not finish without help.
+    pub stuck_moves: usize,
     /// Its results of fast fencing.
     pub fast_fencing: FencingReport,
     /// The broker that it runs, if it is a combined node.

@@ -3,6 +3,11 @@
 use super::{DEADLINE, Node, Server, http_get, quorate, wait_for};
 use quorate_base::Uuid;
 use quorate_client::{Admin, NewTopic};
+use quorate_client::{Connection, Options};
+use quorate_protocol::messages::AlterPartitionReassignmentsRequest;
+use quorate_protocol::messages::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
 use quorate_testkit::{SimulatedBroker, free_port};
 use serde_json::Value;
 
@@ -100,6 +105,16 @@ impl Running {
     pub fn create(&self, topic: &str, brokers: &[i32]) {
         let topic = NewTopic::assigned(topic, vec![brokers.to_vec()]);
         Admin::connect(&self.address).unwrap().create_topic(topic).unwrap();
+    }
+
+    /// Begins to move partition 0 of the topic to these brokers.
+    pub fn reassign(&self, topic: &str, brokers: &[i32]) {
+        let partitions =
+            vec![ReassignablePartition { replicas: Some(brokers.to_vec()), ..Default::default() }];
+        let topics =
+            vec![ReassignableTopic { name: topic.into(), partitions, ..Default::default() }];
+        let request = AlterPartitionReassignmentsRequest { topics, ..Default::default() };
+        Connection::connect(&self.address, Options::default()).unwrap().call(request).unwrap();
     }
 
     pub fn log(self) -> String {

@@ -1,7 +1,9 @@
 //! Counts the partitions without enough copies, and logs when producers begin to be refused.
 
+use crate::metrics::sample::ReassignmentStats;
 use quorate_controller::{ControllerConfig, PartitionProblem, ProblemCounts, RequiredInSync};
 use quorate_metadata::{ConfigResourceKind, Image, Partition};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 
 /// Partitions that a log line names.
@@ -12,17 +14,23 @@ const NAMED_MAX: usize = 5;
 pub struct PartitionProblems {
     config: ControllerConfig,
     counts: Mutex<Option<ProblemCounts>>,
+    stuck_moves: AtomicUsize,
 }
 
 impl PartitionProblems {
     /// `config` has the node's defaults for topics.
     pub fn new(config: ControllerConfig) -> PartitionProblems {
-        PartitionProblems { config, counts: Mutex::default() }
+        PartitionProblems { config, ..Default::default() }
     }
 
     /// The counts for the last image that was compared.
     pub fn counts(&self) -> ProblemCounts {
         self.counts.lock().unwrap_or_else(PoisonError::into_inner).unwrap_or_default()
+    }
+
+    /// The number of stuck reassignments in that image.
+    pub fn stuck_moves(&self) -> usize {
+        self.stuck_moves.load(Ordering::Relaxed)
     }
 
     /// Compares two images. Returns the names of some partitions whose producers with acks=all are refused from now on, and
@@ -61,6 +69,7 @@ impl PartitionProblems {
             counts = ProblemCounts::count(newer, &self.config);
         }
         *self.counts.lock().unwrap_or_else(PoisonError::into_inner) = Some(counts);
+        self.stuck_moves.store(ReassignmentStats::count_stuck(newer), Ordering::Relaxed);
         (names, refused)
     }
 }

@@ -57,6 +57,7 @@ impl HttpState {
             without_leader: image.topics.count_without_leader(),
             below_min_isr: problems.below_min_isr,
             lack_replicas: problems.at_min_isr + problems.under_replicated,
+            stuck_moves: self.problems.stuck_moves(),
             fast_fencing: self.fencing(view.as_deref()),
             own_broker: telemetry.supervised_broker.get().copied(),
             is_own_broker_unsettled: telemetry.supervised_broker.get().is_some()

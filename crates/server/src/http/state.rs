@@ -68,7 +68,7 @@ pub struct HttpState {
     pub telemetry: Arc<Telemetry>,
     pub history: RecentEvents,
     pub moves: ReassignmentAges,
-    problems: PartitionProblems,
+    pub(super) problems: PartitionProblems,
     balancer: Option<BalancerConfig>,
     dialects: Vec<Dialect>,
     views: watch::Receiver<Option<Arc<CoreView>>>,

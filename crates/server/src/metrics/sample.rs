@@ -76,12 +76,20 @@ pub struct ReassignmentStats {
 impl ReassignmentStats {
     /// `oldest_ms` is when the oldest reassignment was first seen. Both times are in milliseconds since 1970.
     pub fn of(image: &Image, oldest_ms: Option<i64>, now_ms: i64) -> ReassignmentStats {
+        let oldest = oldest_ms.map_or(0, |since| (now_ms - since).max(0));
+        ReassignmentStats {
+            stuck: Self::count_stuck(image),
+            oldest_seconds: oldest as f64 / 1000.0,
+        }
+    }
+
+    /// See [`ReassignmentStats::stuck`]. It looks at each reassignment.
+    pub fn count_stuck(image: &Image) -> usize {
         let topics = &image.topics;
         let moving = topics.reassigning().filter_map(|(id, index)| topics.partition(id, index));
-        let stuck =
-            moving.filter(|it| reassignment_blockers(image, it).iter().any(|wait| wait.is_stuck()));
-        let oldest = oldest_ms.map_or(0, |since| (now_ms - since).max(0));
-        ReassignmentStats { stuck: stuck.count(), oldest_seconds: oldest as f64 / 1000.0 }
+        moving
+            .filter(|it| reassignment_blockers(image, it).iter().any(|wait| wait.is_stuck()))
+            .count()
     }
 }
 
