@@ -315,6 +315,22 @@ fn info_tells_what_is_there_and_what_is_wrong() {
 }
 
 #[test]
+fn info_names_a_second_metadata_log() {
+    let node = Node::dynamic(1);
+    let (file, first) = (node.file(), node.dir());
+    let second = first.with_file_name("second");
+    let text = std::fs::read_to_string(&file).unwrap();
+    let [one, both] =
+        [first.display().to_string(), format!("{},{}", first.display(), second.display())];
+    std::fs::write(&file, text.replace(&format!("log.dirs={one}"), &format!("log.dirs={both}")))
+        .unwrap();
+    assert_eq!(format(&node, &["-s"]).exit_code, 0);
+    quorate(&["storage", "info", "-c", &file]).assert_out(0, "Found log directories");
+    std::fs::create_dir(second.join("__cluster_metadata-0")).unwrap();
+    quorate(&["storage", "info", "-c", &file]).assert_out(1, "metadata.log.dir");
+}
+
+#[test]
 fn random_uuids_parse_and_differ() {
     let one: Uuid = quorate(&["storage", "random-uuid"]).out.trim().parse().unwrap();
     let other: Uuid = quorate(&["storage", "random-uuid"]).out.trim().parse().unwrap();

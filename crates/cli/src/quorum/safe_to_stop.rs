@@ -19,10 +19,7 @@ use quorate_ops::stop_node::{
 use quorate_ops::{ObservedQuorum, keeps_vote, may_stop, missing_listener};
 use quorate_server::balancer::{BrokerAccess, broker_access};
 use quorate_server::survey::next_start::TrialStart;
-use quorate_storage::{
-    FileDisk, LOCK, LogConfig, MetaProperties, NodeDirConfig, StorageError, check_directories,
-    lock_holder, read_properties,
-};
+use quorate_storage::{FileDisk, LOCK, MetaProperties, StorageError, lock_holder, read_properties};
 use serde_json::json;
 use std::cell::OnceCell;
 use std::path::{Path, PathBuf};
@@ -280,14 +277,7 @@ fn refused_directories(config: &StorageConfig) -> Option<String> {
     if !config.log_dirs.iter().any(is_own) {
         return None;
     }
-    let directories = NodeDirConfig {
-        root: config.metadata_dir.clone(),
-        other_roots: config.log_dirs.clone(),
-        node_id: config.node_id,
-        cluster_id: None,
-        log: LogConfig::default(),
-    };
-    match check_directories(&FileDisk, &directories) {
+    match crate::storage_tool::check_start(config) {
         // The server's user may be allowed to read more than this one.
         Ok(()) | Err(StorageError::Io { .. }) => None,
         Err(error) => Some(error.to_string()),

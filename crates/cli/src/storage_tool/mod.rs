@@ -14,7 +14,10 @@ use quorate_base::{Prng, Uuid};
 use quorate_config::StorageConfig;
 use quorate_ops::levels;
 use quorate_server::random;
-use quorate_storage::{FileDisk, MetaProperties, read_properties};
+use quorate_storage::{
+    FileDisk, LogConfig, MetaProperties, NodeDirConfig, StorageError, check_directories,
+    read_properties,
+};
 use std::path::Path;
 
 /// Describes the command line.
@@ -124,29 +127,42 @@ fn print_info(config: &StorageConfig) -> Result<(), Failure> {
         } else {
             found.push(format!("{shown}"));
             match MetaProperties::load(&FileDisk, dir) {
-                Ok(Some(meta)) => metas.push(meta),
+                Ok(Some(meta)) => metas.push((dir, meta)),
                 Ok(None) => problems.push(format!("{shown} is not formatted.")),
                 Err(error) => problems.push(error.to_string()),
             }
         }
     }
-    for meta in &metas {
+    for (dir, meta) in &metas {
+        let (shown, (first_dir, first)) = (dir.display(), &metas[0]);
         if meta.node_id != config.node_id {
             let (found, expected) = (meta.node_id, config.node_id);
-            problems
-                .push(format!("a directory belongs to node {found}, but node.id is {expected}"));
+            problems.push(format!("{shown} belongs to node {found}, but node.id is {expected}"));
         }
-        if meta.cluster_id != metas[0].cluster_id {
-            let (one, other) = (&metas[0].cluster_id, &meta.cluster_id);
-            problems.push(format!("directories belong to different clusters, {one} and {other}"));
+        if meta.cluster_id != first.cluster_id {
+            let (first_dir, one, other) =
+                (first_dir.display(), &first.cluster_id, &meta.cluster_id);
+            problems.push(format!(
+                "{first_dir} and {shown} belong to different clusters, {one} and {other}"
+            ));
         }
     }
+    if config.is_controller
+        && let Err(error) = check_start(config)
+    {
+        // "Not formatted" alone would suggest a command that hides an existing log.
+        let has_log = matches!(
+            error,
+            StorageError::UnexpectedMetadataLog { .. } | StorageError::LogWithoutProperties { .. }
+        );
+        problems.extend((has_log || problems.is_empty()).then(|| error.to_string()));
+    }
     print_list("Found log director", &found);
-    if let Some(meta) = metas.first() {
+    if let Some((dir, meta)) = metas.first() {
         let directory =
             meta.directory_id.map(|id| format!(", directory.id={id}")).unwrap_or_default();
         let (cluster, node) = (&meta.cluster_id, meta.node_id);
-        match config.log_dirs.iter().any(|it| MetaProperties::is_from_zookeeper(&FileDisk, it)) {
+        match MetaProperties::is_from_zookeeper(&FileDisk, dir) {
             true => outln!(
                 "Found metadata: {{broker.id={node}, cluster.id={cluster}{directory}, version=0}}\n"
             ),
@@ -166,6 +182,18 @@ fn print_info(config: &StorageConfig) -> Result<(), Failure> {
     }
     outln!();
     Err(Failure::failed(""))
+}
+
+/// Runs the first checks of a controller's start on its directories. It changes nothing, so the node may run.
+pub fn check_start(config: &StorageConfig) -> Result<(), StorageError> {
+    let directories = NodeDirConfig {
+        root: config.metadata_dir.clone(),
+        other_roots: config.log_dirs.clone(),
+        node_id: config.node_id,
+        cluster_id: None,
+        log: LogConfig::default(),
+    };
+    check_directories(&FileDisk, &directories)
 }
 
 fn print_list(title: &str, entries: &[String]) {
