@@ -79,3 +79,31 @@ fn log_that_is_older_than_the_backup_proves_nothing() {
         .assert_out(0, "");
     restore(&from, &Node::dynamic(1), &[&copy]).assert_err(3, "Each --broker-dir is older");
 }
+
+#[test]
+fn backup_that_lacks_its_end_needs_a_brokers_log() {
+    let old = running::alone(&[]);
+    let mut broker = old.broker(11, 1);
+    old.create("t", &[11]);
+    assert!(broker.want_fence().unwrap().is_fenced);
+    let from = old.node.dir().with_file_name("backup");
+    let from_text = from.to_str().unwrap();
+    quorate(&["backup", "-b", &old.address, "--once", "--to", from_text]).assert_out(0, "");
+    restore(&from, &Node::dynamic(1), &[]).assert_out(0, "restored into");
+
+    let end = inspect(&InspectOptions::of(&from)).log.end.offset.to_string();
+    fs::remove_file(from.join("quorate.committed")).unwrap();
+    let new = Node::dynamic(1);
+    quorate(&[
+        "restore",
+        "--from",
+        from_text,
+        "-c",
+        &new.file(),
+        "--standalone",
+        "--no-probe",
+        "--offset",
+        &end,
+    ])
+    .assert_err(3, "the backup lacks the end of the log");
+}

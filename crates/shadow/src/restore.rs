@@ -98,7 +98,7 @@ impl Corrections {
 pub struct RestoreResult {
     /// The new snapshot's id.
     pub id: OffsetAndEpoch,
-    /// Whether the quorum had its voters in the log at the end of the backup (kraft.version 1).
+    /// Whether the quorum had its voters in the log at the end of the newest log (kraft.version 1).
     pub was_dynamic: bool,
     /// The end of the restored state in the backup.
     pub target: OffsetAndEpoch,
@@ -122,6 +122,7 @@ pub struct RestorePoint {
     backed_up: Replica,
     /// The newest copy of a broker, unless it is older than the backup.
     of_broker: Option<(Image, OffsetAndEpoch)>,
+    was_dynamic: bool,
     clock_fault: Option<ClockFault>,
 }
 
@@ -149,7 +150,8 @@ pub fn find(backup: &Backup, target: Target) -> Result<RestorePoint, ShadowError
         }
         Target::TimeMs(ms) => state_at_time(backup, ms)?,
     };
-    Ok(RestorePoint { target, backed_up: newest, of_broker: None, clock_fault })
+    let was_dynamic = newest.quorum().kraft_version.is_some_and(|it| it > 0);
+    Ok(RestorePoint { target, backed_up: newest, of_broker: None, was_dynamic, clock_fault })
 }
 
 fn state_at_time(backup: &Backup, ms: i64) -> Result<(Replica, Option<ClockFault>), ShadowError> {
@@ -218,9 +220,10 @@ impl RestorePoint {
 
     /// Adds the metadata at the end of a broker's copy of the same log. Only the newest one counts. Its last records may be
     /// uncommitted, like those of a new leader.
-    pub fn add_brokers_log(&mut self, image: &Image, end: OffsetAndEpoch) {
+    pub fn add_brokers_log(&mut self, image: &Image, end: OffsetAndEpoch, kraft_version: i16) {
         if end >= self.newest().1 {
             self.of_broker = Some((image.clone(), end));
+            self.was_dynamic = kraft_version > 0;
         }
     }
 
@@ -238,7 +241,7 @@ impl RestorePoint {
             newest_end,
             target,
             backup_end,
-            was_dynamic: self.backed_up.quorum().kraft_version.is_some_and(|it| it > 0),
+            was_dynamic: self.was_dynamic,
             clock_fault: self.clock_fault,
             timestamp_ms: self.target.timestamp_ms(),
             consequences: Consequences {

@@ -37,7 +37,7 @@ pub fn add_logs(
             ""
         };
         outln!("{dir} has the metadata up to {at}{unused}");
-        point.add_brokers_log(image, *at);
+        point.add_brokers_log(image, *at, found.log.kraft_version);
     }
     Ok(())
 }

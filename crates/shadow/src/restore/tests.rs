@@ -74,9 +74,15 @@ fn restored_at(
     });
     let corrections = Corrections { stale_brokers: NodeId::list(stale), ..Corrections::default() };
     let margins = CounterMargins::of(Attempt::from_number(attempt));
-    RestorePoint { target, backed_up: newest, of_broker: None, clock_fault: None }
-        .restore(margins, &corrections)
-        .expect("there are epochs left")
+    RestorePoint {
+        target,
+        backed_up: newest,
+        of_broker: None,
+        was_dynamic: false,
+        clock_fault: None,
+    }
+    .restore(margins, &corrections)
+    .expect("there are epochs left")
 }
 
 fn restored(then: &Image, now: &Image, stale: &[i32]) -> RestoreResult {
@@ -298,8 +304,13 @@ fn only_the_newest_log_of_a_broker_counts() {
     let end = |offset| OffsetAndEpoch { offset, epoch: 3 };
     let restored = |logs: &[(Offset, i32)]| {
         let target = Replica::at(cluster(), end(16), QuorumFacts::default(), 1);
-        let mut point =
-            RestorePoint { backed_up: target.clone(), target, of_broker: None, clock_fault: None };
+        let mut point = RestorePoint {
+            backed_up: target.clone(),
+            target,
+            of_broker: None,
+            was_dynamic: false,
+            clock_fault: None,
+        };
         for (offset, leader) in logs.iter().copied() {
             let change = PartitionChangeRecord {
                 topic_id: TOPIC,
@@ -307,16 +318,17 @@ fn only_the_newest_log_of_a_broker_counts() {
                 leader,
                 ..Default::default()
             };
-            point.add_brokers_log(&with(&cluster(), [change.into()]), end(offset));
+            point.add_brokers_log(&with(&cluster(), [change.into()]), end(offset), 1);
         }
         let it = point
             .restore(CounterMargins::of(Attempt::from_number(ATTEMPT)), &Corrections::default())
             .unwrap();
-        (it.id, partition(&it.image).isr, it.consequences.has_brokers_log)
+        (it.id, partition(&it.image).isr, it.consequences.has_brokers_log, it.was_dynamic)
     };
     assert_eq!(restored(&[(15, 1)]), restored(&[]));
     let newest = restored(&[(20, 3), (18, 1)]);
     assert_eq!(newest, restored(&[(18, 1), (20, 3)]));
     assert_eq!(newest.1, [NodeId(3)]);
+    assert!(newest.3, "kraft.version was raised after the backup");
     assert!(newest.0 > restored(&[(18, 1)]).0, "controllers must tell the two states apart");
 }
