@@ -91,7 +91,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     }
     let probed = ask(parsed, &plan, &request)?;
     out!("{}", preview::text(&plan, &probed));
-    if let Some(image) = kept.filter(|_| !plan.stale_brokers.is_empty()) {
+    if let Some(image) = kept.filter(|_| !plan.may_lose.is_empty()) {
         let rules =
             parsed.value("config").and_then(|it| election_rules(it).ok()).unwrap_or_default();
         out!("{}", stale_brokers::unclean(&unclean_topics(image, &rules)));

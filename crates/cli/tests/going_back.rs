@@ -184,3 +184,38 @@ fn recovery_protects_unclean_topics_from_a_stale_broker() {
     let fenced = Vec::from_iter(image.cluster.brokers().map(|it| it.fenced));
     assert_eq!(fenced, [false, true]);
 }
+
+#[test]
+fn recovery_lets_no_stopped_replica_that_lags_lead() {
+    let old =
+        running::alone(&["broker.session.timeout.ms=600000\nunclean.leader.election.enable=true"]);
+    let _brokers = [old.broker(11, 1), old.broker(12, 1)];
+    old.create("t", &[11]);
+    old.reassign("t", &[11, 12]);
+    let address = old.address.clone();
+    let (node, _) = old.stop();
+    let (file, dir) = (node.file(), node.dir().display().to_string());
+    quorate(&[
+        "recover",
+        &dir,
+        "--ignore-majority",
+        "--accept-loss",
+        "--execute",
+        "--config",
+        &file,
+    ])
+    .assert_out(0, "allow unclean elections");
+
+    fs::write(&file, fs::read_to_string(&file).unwrap().replace("=600000", "=2000")).unwrap();
+    let new = running::spawn(node, address);
+    await_ready(&new);
+    let mut live =
+        LiveImage::new(LiveOptions::anonymous(vec![new.address.clone()], Options::default()));
+    wait_for("all sessions have ended", || {
+        live.catch_up(DEADLINE).ok()?;
+        live.image().cluster.brokers().all(|it| it.fenced).then_some(())
+    });
+    let topics = &live.image().topics;
+    let partition = topics.partition(topics.by_name("t").unwrap().id, 0).unwrap();
+    assert_eq!(partition.to_state().complete(), [NodeId(11)]);
+}
