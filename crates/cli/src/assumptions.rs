@@ -5,7 +5,7 @@ use crate::quorum::observe::ask_each;
 use crate::shadow::arguments::{Bootstrap, election_rules, rules};
 use quorate_client::{Brokers, Options, Quorum};
 use quorate_controller::ControllerConfig;
-use quorate_metadata::{ConfigResource, Image};
+use quorate_metadata::{ConfigResource, ConfigResourceKind, Image};
 use quorate_ops::ObservedQuorum;
 use quorate_storage::read_properties;
 use std::collections::BTreeSet;
@@ -120,16 +120,24 @@ impl Assumptions {
         })
     }
 
-    /// Takes the leader's rule for unclean elections, unless the file has the rules. Returns a sentence if it stays uncertain.
+    /// Takes the leader's rule for unclean elections, unless the file has the rules. Its dynamic value counts in any case. Returns a sentence if it stays uncertain.
     pub fn complete_elections<'a>(
         &mut self,
         image: &Image,
         quorum: impl FnOnce() -> Option<&'a ObservedQuorum>,
     ) -> Option<String> {
-        if self.has_elections || !needs_default(image, UNCLEAN) {
+        let needs_value = !self.has_elections && needs_default(image, UNCLEAN);
+        if !needs_value && !is_set_for_one_node(image, UNCLEAN) {
             return None;
         }
-        let Some(value) = quorum().and_then(|it| it.info(it.leader_id)?.setting(UNCLEAN)) else {
+        let quorum = quorum();
+        self.config.node_id = quorum.map_or(self.config.node_id, |it| it.leader_id);
+        if !needs_value {
+            return (quorum.is_none() && !self.has_elections).then(|| {
+                format!("this assumes that the leader has no {UNCLEAN} of its own. To be sure, pass its file with --config")
+            });
+        }
+        let Some(value) = quorum.and_then(|it| it.info(it.leader_id)?.setting(UNCLEAN)) else {
             return Some(format!(
                 "this assumes {UNCLEAN}=false for topics without their own value. To be sure, pass a controller's file with --config"
             ));
@@ -180,6 +188,12 @@ fn needs_default(image: &Image, name: &str) -> bool {
     let lacks = |resource| image.configs.value(&resource, name).is_none();
     lacks(ConfigResource::default_broker())
         && image.topics.iter_by_id().any(|it| lacks(ConfigResource::topic(it.name.clone())))
+}
+
+fn is_set_for_one_node(image: &Image, name: &str) -> bool {
+    let is_node =
+        |it: &ConfigResource| it.kind == ConfigResourceKind::Broker && !it.name.is_empty();
+    image.configs.iter().any(|(resource, values)| is_node(resource) && values.contains_key(name))
 }
 
 #[cfg(test)]

@@ -59,10 +59,10 @@ pub struct OwnRegistration {
 }
 
 impl Default for ControllerConfig {
-    /// Kafka's defaults, for node 0 of a cluster without a name.
+    /// Kafka's defaults, in a cluster without a name. No node can have this id, so the dynamic settings of none apply.
     fn default() -> Self {
         ControllerConfig {
-            node_id: NodeId(0),
+            node_id: NodeId(-1),
             cluster_id: Str::from(""),
             settings: ControllerSettings::default(),
             metadata_max_idle_interval: Duration::from_millis(500),

@@ -138,19 +138,24 @@ pub fn rules(file: Option<&str>) -> Result<ControllerConfig, Failure> {
     match file {
         None => Ok(ControllerConfig::default()),
         Some(file) => {
-            let settings =
-                ServerConfig::from_properties(&read_properties(Path::new(file))?)?.controller;
-            Ok(ControllerConfig { settings, ..ControllerConfig::default() })
+            let ServerConfig { node_id, controller: settings, .. } =
+                ServerConfig::from_properties(&read_properties(Path::new(file))?)?;
+            Ok(ControllerConfig { node_id, settings, ..ControllerConfig::default() })
         }
     }
 }
 
-/// Kafka's defaults, except for unclean elections. Unlike [`rules`], this also takes the file of a combined node.
+/// Kafka's defaults, except for the controller's id and unclean elections. Unlike [`rules`], this also takes the file of a combined node.
 pub fn election_rules(file: &str) -> Result<ControllerConfig, Failure> {
     let (properties, mut config) = (read_properties(Path::new(file))?, ControllerConfig::default());
     let value = properties.get("unclean.leader.election.enable").map(|it| it.value.trim());
     config.settings.unclean_leader_election =
         value.is_some_and(|it| it.eq_ignore_ascii_case("true"));
+    if let Ok(node) = quorate_config::StorageConfig::from_properties(&properties)
+        && node.is_controller
+    {
+        config.node_id = node.node_id;
+    }
     Ok(config)
 }
 

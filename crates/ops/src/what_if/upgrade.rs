@@ -166,7 +166,7 @@ fn refusal(
     let features = advertised().map(|(name, min, max)| (Str::from(name), (min, max))).collect();
     let config = ControllerConfig {
         // Not a real node: the voters are checked one by one.
-        node_id: NodeId(-1),
+        node_id: ControllerConfig::default().node_id,
         own_registration: OwnRegistration { features, ..OwnRegistration::default() },
         ..config.clone()
     };
