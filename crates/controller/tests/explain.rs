@@ -24,6 +24,8 @@ use quorate_protocol::records::{
 use quorate_protocol::{KStr, MetadataRecord};
 use std::collections::BTreeMap;
 
+mod without_event;
+
 /// The desk with the log of its decisions, which starts with a snapshot at offset 100.
 struct Told {
     desk: Desk,
@@ -43,6 +45,7 @@ impl Told {
             self.chronicle.record(place(self.offset), &record).expect("it applies");
             self.offset += 1;
         }
+        self.chronicle.end_batch();
     }
 
     fn apply(&mut self, record: impl Into<MetadataRecord>) {

@@ -90,6 +90,7 @@ impl LoadedHistory {
                 for (offset, record) in records.iter() {
                     self.chronicle.record(place(offset), &record)?;
                 }
+                self.chronicle.end_batch();
             }
             _ => {}
         }

@@ -1,5 +1,6 @@
 //! Finds the cause of a partition change, from the state before and after it.
 
+use crate::cluster_view::has_directory_online;
 use crate::reassignment::without;
 use quorate_base::{Epoch, NodeId, Offset};
 use quorate_metadata::{Elections, Image, Partition};
@@ -115,6 +116,19 @@ impl Change {
         if let Some(cause) = self.of_assignment() {
             return cause;
         }
+        // The broker that was in sync last has left long ago.
+        if before.leader().is_none() && after.leader().is_some() {
+            return Cause::Elected;
+        }
+        // A broker reports a single lost replica without a record about itself.
+        let has_lost_it = |id: &NodeId| {
+            self.takes_out(*id)
+                && image.cluster.broker(*id).is_some()
+                && !has_directory_online(image, after, *id)
+        };
+        if let Some(broker) = before.isr().iter().copied().find(has_lost_it) {
+            return Cause::DirectoryFailed(broker);
+        }
         let left = without(before.isr(), after.isr());
         let came = without(after.isr(), before.isr());
         // A controlled shutdown has one record of its own. The broker gives up more leaderships with later heartbeats,
@@ -125,8 +139,7 @@ impl Change {
             return Cause::ShutDown(broker);
         }
         if before.leader() != after.leader() {
-            let preferred = before.leader().is_some() && after.has_preferred_leader();
-            return if preferred { Cause::Preferred } else { Cause::Elected };
+            return if after.has_preferred_leader() { Cause::Preferred } else { Cause::Elected };
         }
         match (left.is_empty(), came.is_empty()) {
             (false, _) => Cause::FellBehind(left),

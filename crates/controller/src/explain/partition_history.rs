@@ -96,6 +96,8 @@ pub struct PartitionHistory {
     waiting: Vec<(Key, Change)>,
     /// The broker event before the following changes.
     opened_by: Option<Cause>,
+    /// Whether the batch with that event has ended.
+    is_batch_over: bool,
     unexplained: Unexplained,
 }
 
@@ -110,6 +112,7 @@ impl PartitionHistory {
             before_transaction: None,
             waiting: Vec::new(),
             opened_by: None,
+            is_batch_over: false,
             unexplained: Unexplained::default(),
         }
     }
@@ -172,7 +175,7 @@ impl PartitionHistory {
         if let Some((broker, cause)) = closing(record) {
             self.explain_steps(at, broker, &cause);
         }
-        self.opened_by = opening(record);
+        (self.opened_by, self.is_batch_over) = (opening(record), false);
         let broker = broker_of(record);
         let before = broker.and_then(|id| self.image_broker(id));
         let replaced = match record {
@@ -200,6 +203,11 @@ impl PartitionHistory {
             _ => {}
         }
         Ok(())
+    }
+
+    /// Call this after the last record of each batch.
+    pub fn end_batch(&mut self) {
+        self.is_batch_over = true;
     }
 
     /// There are no more records for now: changes without a broker event get their own cause.
@@ -253,7 +261,9 @@ impl PartitionHistory {
             // In a large cluster, the elections for several brokers are mixed.
             Cause::Returned(_) => {
                 let elects = change.before.leader().is_none() && change.after.leader().is_some();
-                elects && !is_large(self.replayer.latest())
+                // An administrator starts a broker, and then forces an election.
+                let is_forced = self.is_batch_over && change.is_unclean();
+                elects && !is_forced && !is_large(self.replayer.latest())
             }
             Cause::ShutDown(broker) => change.takes_out(*broker),
             _ => false,
