@@ -17,7 +17,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("metadata", &["protocol"]),
     ("raft", &["protocol"]),
     ("controller", &["metadata", "config", "placement"]),
-    ("zookeeper", &["metadata"]),
+    ("zookeeper", &["metadata", "config"]),
     ("zk-migration", &["zookeeper", "config"]),
     ("ops", &["controller", "zookeeper"]),
     ("node", &["raft", "controller"]),

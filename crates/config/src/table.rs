@@ -147,6 +147,20 @@ pub fn is_secret(name: &str) -> bool {
         && find_prefixed(name).or_else(|| find_own_dynamic(name)).is_none_or(Setting::is_secret)
 }
 
+/// Whether a setting may contain a secret, according to its name. The match is broad, because hiding too much is
+/// safer.
+pub fn may_hold_secret(name: &str) -> bool {
+    let lower = name.to_ascii_lowercase();
+    ["password", "secret", "jaas", "token", "credential", ".key"]
+        .iter()
+        .any(|part| lower.contains(part))
+}
+
+/// Whether tools hide the value of a setting. The name counts for all resource types, because people confuse them.
+pub fn is_hidden(name: &str, is_of_broker: bool) -> bool {
+    may_hold_secret(name) || (is_of_broker && is_secret(name))
+}
+
 /// Replication rates. Brokers accept them through IncrementalAlterConfigs, but not in their file.
 pub fn is_rate(name: &str) -> bool {
     matches!(

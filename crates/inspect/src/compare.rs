@@ -6,7 +6,8 @@ use crate::log::ImageAt;
 use crate::snapshots;
 use quorate_base::{Offset, OffsetAndEpoch, Uuid};
 use quorate_client::{LiveError, LiveImage, LiveOptions, Options};
-use quorate_metadata::{Change, Image, Str, may_hold_secret};
+use quorate_config::table::is_hidden;
+use quorate_metadata::{Change, ConfigResourceKind, Image, Str};
 use quorate_storage::{BOOTSTRAP_SNAPSHOT_ID, parse_snapshot_file_name};
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -225,8 +226,8 @@ pub fn differences(a: &Image, b: &Image) -> Vec<Difference> {
     all.extend(diff.configs().map(|it| Difference {
         kind: "config",
         key: format!("{:?}", it.key),
-        a: it.old.map(settings),
-        b: it.new.map(settings),
+        a: it.old.map(|all| settings(it.key.kind, all)),
+        b: it.new.map(|all| settings(it.key.kind, all)),
     }));
     all.extend(diff.client_quotas().map(|it| of("client quota", format!("{:?}", it.key), it)));
     all.extend(diff.producer_ids().map(|it| of("producer ids", "next".to_owned(), it)));
@@ -245,11 +246,12 @@ fn of<K, V: Debug>(kind: &'static str, key: String, it: Change<K, V>) -> Differe
 }
 
 /// The settings of one resource. Values that may be passwords are hidden.
-fn settings(all: &BTreeMap<Str, Str>) -> String {
-    let shown = |(name, value): (&Str, &Str)| match may_hold_secret(name) {
-        true => format!("{name}={HIDDEN}"),
-        false => format!("{name}={value}"),
-    };
+fn settings(kind: ConfigResourceKind, all: &BTreeMap<Str, Str>) -> String {
+    let shown =
+        |(name, value): (&Str, &Str)| match is_hidden(name, kind == ConfigResourceKind::Broker) {
+            true => format!("{name}={HIDDEN}"),
+            false => format!("{name}={value}"),
+        };
     format!("{{{}}}", all.iter().map(shown).collect::<Vec<_>>().join(", "))
 }
 
@@ -269,6 +271,8 @@ mod tests {
                 .map(|(name, value)| (Str::from(name), Str::from(value))),
         );
         let shown = "{listener.name.x.ssl.key.password=(secret), log.retention.ms=5}";
-        assert_eq!(settings(&all), shown);
+        assert_eq!(settings(ConfigResourceKind::Broker, &all), shown);
+        let of_plugin = BTreeMap::from([(Str::from("plugin.user.info"), Str::from("a:b"))]);
+        assert_eq!(settings(ConfigResourceKind::Broker, &of_plugin), "{plugin.user.info=(secret)}");
     }
 }

@@ -56,15 +56,6 @@ impl fmt::Display for ConfigResourceKind {
     }
 }
 
-/// Whether a setting may contain a secret, according to its name. The match is broad, because hiding too much is
-/// safer.
-pub fn may_hold_secret(name: &str) -> bool {
-    let lower = name.to_ascii_lowercase();
-    ["password", "secret", "jaas", "token", "credential", ".key"]
-        .iter()
-        .any(|part| lower.contains(part))
-}
-
 /// Whether another value of this setting can make brokers delete records, according to its name.
 pub fn may_delete_records(name: &str) -> bool {
     ["retention.", "compaction.lag.", "cleanup.policy"].iter().any(|part| name.contains(part))

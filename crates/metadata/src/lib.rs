@@ -35,7 +35,6 @@ pub use client_quotas::{ClientQuotas, QuotaEntity};
 pub use cluster::{Broker, Cluster, ControllerRegistration, Listener};
 pub use configs::{
     ConfigResource, ConfigResourceKind, Configs, config_bytes, config_record, may_delete_records,
-    may_hold_secret,
 };
 pub use delegation_tokens::{DelegationToken, DelegationTokens};
 pub use diff::ImageDiff;

@@ -2,7 +2,7 @@
 
 use quorate_config::table;
 use quorate_controller::{Operation, Resource};
-use quorate_metadata::{ConfigResourceKind, may_hold_secret};
+use quorate_metadata::ConfigResourceKind;
 use quorate_protocol::ErrorCode;
 
 /// Replaces a secret value.
@@ -13,10 +13,9 @@ pub fn config_resource(number: i8) -> String {
     ConfigResourceKind::from_i8(number).map_or_else(|| unknown(number), |it| it.to_string())
 }
 
-/// Whether to hide the value of a setting. Checks the settings of all resource types, because people confuse them.
+/// Whether to hide the value of a setting.
 pub fn is_secret_config(resource: i8, name: &str) -> bool {
-    let of_broker = resource == ConfigResourceKind::Broker.number();
-    may_hold_secret(name) || (of_broker && table::is_secret(name))
+    table::is_hidden(name, resource == ConfigResourceKind::Broker.number())
 }
 
 /// `SET`, `DELETE`, ...

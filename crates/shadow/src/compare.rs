@@ -6,7 +6,8 @@
 use crate::RecordKey;
 use bytes::Bytes;
 use quorate_base::OffsetAndEpoch;
-use quorate_metadata::{ConfigResource, ConfigResourceKind, Image, may_hold_secret};
+use quorate_config::table::is_hidden;
+use quorate_metadata::{ConfigResource, ConfigResourceKind, Image};
 use quorate_protocol::MetadataRecord;
 use quorate_protocol::control::Voter;
 use quorate_storage::{SnapshotReader, StorageError};
@@ -187,7 +188,9 @@ fn shown((version, bytes): &(i16, Bytes)) -> String {
 /// Removes secrets, so that users can share the report. It still shows which credentials differ.
 pub(crate) fn without_secrets(mut record: MetadataRecord) -> MetadataRecord {
     match &mut record {
-        MetadataRecord::Config(it) if may_hold_secret(&it.name) => {
+        MetadataRecord::Config(it)
+            if is_hidden(&it.name, it.resource_type == ConfigResourceKind::Broker.number()) =>
+        {
             it.value = it.value.as_ref().map(|_| "(secret)".into());
         }
         MetadataRecord::UserScramCredential(it) => {
@@ -224,7 +227,7 @@ mod tests {
         });
         let tells = |record: MetadataRecord| format!("{:?}", without_secrets(record));
         assert!(tells(config("log.retention.ms")).contains("xyzzy"));
-        for secret in [config("ssl.keystore.password"), scram] {
+        for secret in [config("ssl.keystore.password"), config("plugin.user.info"), scram] {
             assert!(!tells(secret).contains("xyzzy"));
         }
     }

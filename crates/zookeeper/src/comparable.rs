@@ -3,7 +3,8 @@
 use crate::Entry;
 use crate::records::ConvertedMetadata;
 use quorate_base::Uuid;
-use quorate_metadata::{ApplyError, ConfigResourceKind, Image, QuotaEntity, may_hold_secret};
+use quorate_config::table::may_hold_secret;
+use quorate_metadata::{ApplyError, ConfigResourceKind, Image, QuotaEntity};
 use quorate_protocol::MetadataRecord;
 use quorate_protocol::records::AccessControlEntryRecord;
 use sha2::{Digest, Sha256};

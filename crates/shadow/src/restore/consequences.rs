@@ -2,11 +2,10 @@
 
 use super::image::Restored;
 use quorate_base::NodeId;
+use quorate_config::table::is_hidden;
 use quorate_controller::ControllerConfig;
 use quorate_controller::cluster_view::ClusterView;
-use quorate_metadata::{
-    ConfigResourceKind, Image, ImageDiff, Str, may_delete_records, may_hold_secret,
-};
+use quorate_metadata::{ConfigResourceKind, Image, ImageDiff, Str, may_delete_records};
 use std::collections::BTreeSet;
 
 /// How much of a setting's value is shown.
@@ -122,7 +121,9 @@ fn add_settings(out: &mut Consequences, diff: &ImageDiff<'_>) {
             }
             let shown = |value: Option<&Str>| match value {
                 None => "the default".to_owned(),
-                Some(_) if may_hold_secret(name) => "a secret".to_owned(),
+                Some(_) if is_hidden(name, resource.kind == ConfigResourceKind::Broker) => {
+                    "a secret".to_owned()
+                }
                 Some(value) => {
                     format!("{:?}", value.chars().take(VALUE_CHARS_MAX).collect::<String>())
                 }

@@ -231,6 +231,7 @@ fn dangerous_changes_are_named() {
         let settings = [
             setting(2, "t", "retention.ms", retention[0]),
             setting(2, "t", "retention.bytes", retention[1]),
+            setting(4, "1", "plugin.user.info", password),
             setting(4, "1", "ssl.key.password", password),
         ];
         with(&cluster(), settings)
@@ -242,7 +243,8 @@ fn dangerous_changes_are_named() {
     assert_eq!(found.other_settings, [r#"retention.bytes of TOPIC "t" from "5" to "-1""#]);
     assert_eq!(
         found.broker_settings,
-        [r#"ssl.key.password of BROKER "1" from a secret to a secret"#]
+        ["plugin.user.info", "ssl.key.password"]
+            .map(|it| format!(r#"{it} of BROKER "1" from a secret to a secret"#))
     );
     let users = [found.users_back, found.passwords_changed, found.users_gone];
     assert_eq!(users, ["ann", "bob", "eve"].map(|it| vec![format!("{it:?} (SCRAM-SHA-256)")]));
