@@ -151,3 +151,15 @@ fn unclean_elections_of_the_leaders_file_count() {
     ]);
     answer.assert_out(0, "unclean.leader.election.enable is true");
 }
+
+#[test]
+fn directory_next_to_an_address_is_said_to_be_unread() {
+    let leader =
+        crate::support::running::alone(&["metadata.log.max.record.bytes.between.snapshots=100"]);
+    let dir = leader.node.dir().display().to_string();
+    let explain = || quorate(&["explain", "-b", &leader.address, "--dir", &dir, "partitions"]).err;
+    crate::support::wait_for("it reads a snapshot", || {
+        explain().contains("leave out --bootstrap").then_some(())
+    });
+    quorate(&["history", "-b", &leader.address, &dir]).assert_err(0, "Leave out the address");
+}

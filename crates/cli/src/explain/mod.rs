@@ -111,6 +111,12 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     let told = source.read(question.scope())?;
     quorate_ops::zookeeper::notices::check_copied(told.chronicle.image())
         .map_err(Failure::failed)?;
+    if source.live.is_some() && !source.directories.is_empty() && told.chronicle.begins().is_some()
+    {
+        eprintln!(
+            "note: with --bootstrap, --dir gives only the audit logs. For older events, leave out --bootstrap"
+        );
+    }
     let (image, quorum) = (told.chronicle.image(), LazyCell::new(|| source.observe()));
     let note =
         assumed.complete(image, &brokers, || quorum.as_ref().and_then(brokers_min_insync_replicas));

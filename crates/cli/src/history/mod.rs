@@ -317,7 +317,8 @@ impl<'a> History<'a> {
 
     fn keep(&mut self, entry: Entry) {
         self.note_doubt(&entry);
-        self.unjudged += usize::from(self.request.filter.cannot_judge(&entry));
+        self.unjudged +=
+            usize::from(!self.is_waiting(&entry) && self.request.filter.cannot_judge(&entry));
         // The filter cannot be applied until the requester is known.
         let kept =
             if self.is_waiting(&entry) { Some(entry) } else { self.request.filter.apply(entry) };
@@ -349,9 +350,14 @@ impl<'a> History<'a> {
         if let Some(began_ms) =
             self.began.filter(|it| self.request.filter.since_ms.is_none_or(|since| since < *it))
         {
+            let remedy =
+                match self.request.directories.is_empty() || self.request.addresses.is_empty() {
+                    true => "",
+                    false => ". Leave out the address to read that one",
+                };
             eprintln!(
                 "the metadata log begins at {}; of older changes, only the requests in the audit logs are known. The log in a \
-                 controller's directory usually reaches further back, and has the values before each change",
+                 controller's directory usually reaches further back, and has the values before each change{remedy}",
                 line::time(began_ms)
             );
         }
@@ -376,6 +382,7 @@ impl<'a> History<'a> {
         let first = self.entries.iter().position(|(it, _)| waits(it));
         let rest = self.entries.split_off(first.unwrap_or(self.entries.len()));
         let printed = std::mem::replace(&mut self.entries, rest);
+        self.unjudged += printed.iter().filter(|(it, _)| filter.cannot_judge(it)).count();
         let entries = in_order(printed.into_iter().filter_map(|(it, _)| filter.apply(it)));
         if entries.is_empty() && !self.request.follow {
             let all = if filter.needs_audit() {

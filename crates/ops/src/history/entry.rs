@@ -406,10 +406,15 @@ fn change_text(change: &Change) -> String {
             let of = |all: &Map<String, Value>, name: &String| {
                 all.get(name).map_or_else(|| "(not set)".to_owned(), Value::to_string)
             };
-            let different = names.filter(|name| old.get(*name) != new.get(*name));
+            // Only settings that have changed are listed, and two hidden values look alike.
+            let different =
+                names.filter(|name| *kind == "config" || old.get(*name) != new.get(*name));
             let told =
                 different.map(|name| format!("{name} {} -> {}", of(old, name), of(new, name)));
-            format!("{what}: {}", told.collect::<Vec<_>>().join(", "))
+            match told.collect::<Vec<_>>().join(", ") {
+                told if told.is_empty() && *kind == "scram" => format!("{what}: set again"),
+                told => format!("{what}: {told}"),
+            }
         }
         (old, new) => format!("{what}: {old} -> {new}"),
     }
@@ -459,6 +464,23 @@ mod tests {
         let sorted = in_order(all.into_iter());
         let offsets: Vec<Option<i64>> = sorted.iter().map(|it| it.records.map(|it| it.0)).collect();
         assert_eq!(offsets, [Some(5), Some(6), None, Some(7)]);
+    }
+
+    #[test]
+    fn changed_secrets_are_named() {
+        let text = |kind, value: Value| {
+            change_text(&Change {
+                kind,
+                key: "k".to_owned(),
+                topic: None,
+                before: value.clone(),
+                after: value,
+            })
+        };
+        assert!(
+            text("config", json!({ "ssl.key.password": "(hidden)" })).contains("ssl.key.password")
+        );
+        assert_eq!(text("scram", json!({ "iterations": 4096 })), "scram k: set again");
     }
 
     #[test]
