@@ -163,6 +163,7 @@ fn try_upgrade(
             Err(why) => harm = Some(why),
         }
     }
+    notes.extend(result.downgrade_command().map(|it| format!("this is the answer for `{it}`. The controller may refuse --release-version, which also sets kraft.version")));
     Ok(Answer::of_upgrade(&result, harm))
 }
 

@@ -251,6 +251,26 @@ fn upgrade_to_the_present_release_raises_the_other_features() {
 }
 
 #[test]
+fn downgrade_names_the_command_that_was_checked() {
+    let mut world = World::new();
+    let level = |name| MetadataVersion::from_name(name).unwrap().level();
+    world.apply(FeatureLevelRecord {
+        name: "metadata.version".into(),
+        feature_level: level("3.9"),
+        ..Default::default()
+    });
+    let command = |release| {
+        upgrade(&world.0, &config(), &UpgradeQuorum::default(), release)
+            .unwrap()
+            .downgrade_command()
+    };
+    assert!(
+        command("3.8").unwrap().contains(&format!(" --feature metadata.version={}", level("3.8")))
+    );
+    assert_eq!(command("4.0"), None);
+}
+
+#[test]
 fn partition_without_a_leader_stands_against_a_decommissioning() {
     let mut world = World::new();
     world.topic("t", "1", &[&[1, 2].map(NodeId)]);

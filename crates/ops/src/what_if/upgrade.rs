@@ -61,6 +61,8 @@ pub struct Upgrade {
     pub refusal: Option<String>,
     /// True if the change cannot be reverted.
     pub one_way: bool,
+    /// True if `metadata.version` gets lower.
+    pub is_downgrade: bool,
 }
 
 impl Upgrade {
@@ -71,6 +73,15 @@ impl Upgrade {
             && self.blockers.is_empty()
             && self.unregistered_voters.is_empty()
             && self.refusal.is_none()
+    }
+
+    /// The command for exactly these changes, if they are a downgrade. With `--release-version`, Kafka's tool would also set
+    /// kraft.version, which the controller may refuse.
+    pub fn downgrade_command(&self) -> Option<String> {
+        let features =
+            self.changes.iter().map(|(name, (_, level))| format!(" --feature {name}={level}"));
+        self.is_downgrade
+            .then(|| format!("kafka-features.sh downgrade{}", String::from_iter(features)))
     }
 }
 
@@ -126,6 +137,7 @@ pub fn upgrade(
             false => Vec::new(),
         },
         makes_dynamic,
+        is_downgrade: target < now,
         silent_voters: if makes_dynamic { quorum.silent.clone() } else { Vec::new() },
         refusal: refusal(image, config, voters, &wanted),
         one_way: target > now && now.metadata_changes_between(target),
