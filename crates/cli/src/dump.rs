@@ -87,6 +87,8 @@ enum DumpError {
     Damaged(BatchError),
     #[error("{0} of its records cannot be decoded, see above")]
     Undecodable(usize),
+    #[error("damaged at byte {0}: the snapshot ends without a footer")]
+    CutShort(u64),
 }
 
 fn dump(name: &str, format: Format, out: &mut impl Write) -> Result<(), DumpError> {
@@ -99,6 +101,7 @@ fn dump(name: &str, format: Format, out: &mut impl Write) -> Result<(), DumpErro
     }
     .map_err(DumpError::Output)?;
     let (mut position, mut undecodable) = (0, 0);
+    let mut needs_footer = name.ends_with(".checkpoint");
     while position < size {
         let batch = next_batch(&mut input, position, size - position)?;
         position += batch.header.size() as u64;
@@ -106,10 +109,18 @@ fn dump(name: &str, format: Format, out: &mut impl Write) -> Result<(), DumpErro
         print_batch(&batch, format, out).map_err(DumpError::Output)?;
         for record in batch.records() {
             let record = record.map_err(DumpError::Damaged)?;
+            match batch.is_control().then(|| ControlRecord::decode(&record)) {
+                Some(Ok(ControlRecord::SnapshotHeader { .. })) => needs_footer = true,
+                Some(Ok(ControlRecord::SnapshotFooter)) => needs_footer = false,
+                _ => {}
+            }
             let decoded = decode(&batch, &record);
             undecodable += usize::from(decoded.is_err());
             print_record(&record, decoded, format, out).map_err(DumpError::Output)?;
         }
+    }
+    if needs_footer {
+        return Err(DumpError::CutShort(size));
     }
     if undecodable > 0 { Err(DumpError::Undecodable(undecodable)) } else { Ok(()) }
 }

@@ -107,3 +107,17 @@ fn wrong_usage_has_its_own_exit_code() {
     assert_eq!(output.status.code(), Some(1));
     assert!(String::from_utf8_lossy(&output.stderr).contains("/nothing/here.log"));
 }
+
+#[test]
+fn snapshot_without_its_footer_is_damaged() {
+    let temporary = tempfile::tempdir().unwrap();
+    let whole = fs::read(fixture(SNAPSHOT)).unwrap();
+    let first_batch = quorate_protocol::batch::BatchHeader::parse(&whole).unwrap().size();
+    for (name, size) in [("renamed", first_batch), ("empty.checkpoint", 0)] {
+        let cut = temporary.path().join(name);
+        fs::write(&cut, &whole[..size]).unwrap();
+        let output = dump(&[cut.to_str().unwrap()]);
+        assert_eq!(output.status.code(), Some(1), "{name}");
+        assert!(String::from_utf8_lossy(&output.stderr).contains("without a footer"));
+    }
+}

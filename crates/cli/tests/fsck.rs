@@ -187,3 +187,17 @@ fn manifest_that_is_no_text_is_damaged() {
     };
     assert!(check(b"\xff").contains(quorate_storage::COPY_MANIFEST));
 }
+
+#[test]
+fn diff_refuses_a_snapshot_whose_name_has_no_offset() {
+    let temp = TempDir::new().expect("a temporary folder");
+    let (root, copy) = (directory(&temp), temp.path().join("saved.checkpoint"));
+    let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("../storage/tests/fixtures");
+    let snapshot =
+        "4.3.0/controller-1/__cluster_metadata-0/00000000000000000474-0000000002.checkpoint";
+    fs::copy(fixtures.join(snapshot), &copy).expect("can be copied");
+    let [root, copy] = [root, copy].map(|it| it.display().to_string());
+    let answer = quorate(&["diff", &root, &copy]);
+    assert!(answer.exit_code != 0 && answer.err.contains("its original name"), "{answer:?}");
+    assert_eq!(quorate(&["diff", &copy, &copy]).exit_code, 0);
+}

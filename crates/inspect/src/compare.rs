@@ -39,6 +39,11 @@ pub enum CompareError {
     /// The text is neither a file, nor a directory, nor an address.
     #[error("{0} is neither a directory nor a file, nor HOST:PORT")]
     NoSource(String),
+    /// Only the name of a snapshot has its offset.
+    #[error(
+        "the name of {0} does not say at which offset this snapshot ends. Give it its original name, OFFSET-EPOCH.checkpoint"
+    )]
+    RenamedSnapshot(String),
     /// The source contains no usable metadata.
     #[error("{name} holds no metadata that can be read: {why}")]
     Unusable {
@@ -89,6 +94,12 @@ impl Source {
             Source::Directory(path) | Source::Snapshot(path) => path.display().to_string(),
             Source::Quorum { address, .. } => address.clone(),
         }
+    }
+
+    fn is_renamed_snapshot(&self) -> bool {
+        let Source::Snapshot(path) = self else { return false };
+        let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+        parse_snapshot_file_name(name).is_none() && name != "bootstrap.checkpoint"
     }
 
     /// The highest offset of the source. A snapshot has only one.
@@ -180,6 +191,12 @@ pub fn load_pair(
     at: Option<Offset>,
     timeout: Duration,
 ) -> Result<(ImageAt, ImageAt), CompareError> {
+    // Two such files need no offset.
+    if a.is_renamed_snapshot() != b.is_renamed_snapshot() {
+        return Err(CompareError::RenamedSnapshot(
+            if a.is_renamed_snapshot() { a } else { b }.name(),
+        ));
+    }
     let offset = match (at, a, b) {
         (Some(at), ..) => at,
         // A snapshot has only one offset.
