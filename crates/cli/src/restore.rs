@@ -68,6 +68,7 @@ pub fn command() -> Command {
                 "The number of this attempt, the same for all controllers and higher than that of an earlier one: the time in \
                  seconds since 1970 [default: now]",
             ),
+            option("checksum", "HEX", "What the restore of the first controller has printed; refuse to write other metadata"),
             repeated(
                 "broker-dir",
                 "DIR",
@@ -88,7 +89,7 @@ pub fn command() -> Command {
         ])
         .after_help(
             "Exit codes: 0 done, 1 failed, 2 wrong usage, 3 refused: a controller of the cluster is running, the backup is \
-             incomplete, records could be lost, the controllers would refuse each other, or a directory is in use or formatted already",
+             incomplete, --checksum differs, records could be lost, the controllers would refuse each other, or a directory is in use or formatted already",
         )
 }
 
@@ -130,6 +131,14 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
         point.restore(CounterMargins::of(attempt), &corrections).ok_or_else(|| {
             Failure::failed("the epoch in the backup is too close to the largest possible one")
         })?;
+    let checksum = corrections.checksum(restored.id);
+    if let Some(other) = parsed.value("checksum").filter(|it| !it.eq_ignore_ascii_case(&checksum)) {
+        let message = format!(
+            "refused, nothing was written: this restore has the checksum {checksum}, not {other}. The controllers would have different \
+             metadata. Compare the backup, --offset, --attempt, --broker-dir, --stale-brokers and the passwords of --add-scram"
+        );
+        return Err(Failure { message, exit_code: 3 });
+    }
     if matches!(target, Target::TimeMs(_)) && restored.target == restored.backup_end {
         outln!(
             "WARNING: the backup holds nothing after --time, so all of it is restored, and no change is undone that it has. \
@@ -223,8 +232,8 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
                  add-controller`"
             .to_owned(),
         false => format!(
-            "Restore every controller from the same backup (it ends at offset {}), with --offset {} --attempt {} and otherwise \
-             the same arguments. If they differ, any of their states may be elected, and may replace the others",
+            "Restore every controller from the same backup (it ends at offset {}), with --offset {} --attempt {} --checksum {checksum} \
+             and otherwise the same arguments. If they differ, any of their states may be elected, and may replace the others",
             restored.backup_end.offset,
             restored.target.offset,
             attempt.number()

@@ -68,8 +68,13 @@ fn restore_does_not_lock_the_controllers_out() {
     says(restore(&nodes[0], &[]), 3, "--add-scram");
     assert!(!nodes[0].dir().exists());
 
+    let first = restore(&controller(1, "second", ""), &add).out;
+    let checksum = ["--checksum", &first.split_once("--checksum ").unwrap().1[..4]];
+    let mistyped = ["--add-scram", "SCRAM-SHA-256=[name=second,password=nwe]"];
+    says(restore(&nodes[1], &[mistyped, checksum].concat()), 3, "would have different metadata");
+
     let snapshots = nodes.each_ref().map(|node| {
-        says(restore(node, &add), 0, "restored into");
+        says(restore(node, &[add, checksum].concat()), 0, "restored into");
         let files = fs::read_dir(node.dir().join("__cluster_metadata-0")).unwrap();
         let mut files = files.map(|it| it.unwrap().path());
         fs::read(files.find(|it| it.extension().is_some_and(|it| it == "checkpoint")).unwrap())

@@ -84,13 +84,24 @@ impl Corrections {
     /// A number that identifies the corrections: zero for none, and almost certainly different for different ones. It
     /// becomes public, so it does not depend on any password.
     fn number(&self) -> Offset {
-        let mix = |hash: u64, byte: &u8| Prng::new(hash ^ u64::from(*byte)).next_u64();
         let brokers = self.stale_brokers.iter().map(|it| format!("broker {it}"));
         let users =
             self.credentials.iter().map(|it| format!("{} {}", it.mechanism, it.name.as_str()));
         let hashes = brokers.chain(users).map(|it| it.as_bytes().iter().fold(0, mix));
         (hashes.fold(0, u64::wrapping_add) % 1_000_000) as Offset
     }
+
+    /// Four hexadecimal digits that almost certainly differ if two restores write different metadata. Unlike the snapshot's `id`,
+    /// they depend on the passwords. So only the administrator may see them.
+    pub fn checksum(&self, id: OffsetAndEpoch) -> String {
+        let keys = self.credentials.iter().map(|it| it.stored_key.iter().fold(0, mix));
+        let of_id = id.to_string().as_bytes().iter().fold(0, mix);
+        format!("{:04x}", keys.fold(of_id, u64::wrapping_add) & 0xffff)
+    }
+}
+
+fn mix(hash: u64, byte: &u8) -> u64 {
+    Prng::new(hash ^ u64::from(*byte)).next_u64()
 }
 
 /// The restored metadata, and its consequences.
