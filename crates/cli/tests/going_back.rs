@@ -187,7 +187,7 @@ fn recovery_protects_unclean_topics_from_a_stale_broker() {
     let alone = image.topics.by_name("alone").and_then(|it| image.topics.partition(it.id, 0));
     assert_eq!(alone.unwrap().leader(), None);
     let fenced = Vec::from_iter(image.cluster.brokers().map(|it| it.fenced));
-    assert_eq!(fenced, [false, true]);
+    assert_eq!(fenced, [true, true]);
 }
 
 #[test]
@@ -197,6 +197,7 @@ fn recovery_lets_no_stopped_replica_that_lags_lead() {
     let _brokers = [old.broker(11, 1), old.broker(12, 1)];
     old.create("t", &[11]);
     old.reassign("t", &[11, 12]);
+    old.create("in-sync", &[11, 12]);
     let address = old.address.clone();
     let (node, _) = old.stop();
     let (file, dir) = (node.file(), node.dir().display().to_string());
@@ -221,6 +222,8 @@ fn recovery_lets_no_stopped_replica_that_lags_lead() {
         live.image().cluster.brokers().all(|it| it.fenced).then_some(())
     });
     let topics = &live.image().topics;
-    let partition = topics.partition(topics.by_name("t").unwrap().id, 0).unwrap();
-    assert_eq!(partition.to_state().complete(), [NodeId(11)]);
+    for name in ["t", "in-sync"] {
+        let partition = topics.partition(topics.by_name(name).unwrap().id, 0).unwrap();
+        assert_eq!((partition.leader(), partition.isr()), (None, &[NodeId(11)][..]), "{name}");
+    }
 }

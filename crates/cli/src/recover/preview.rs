@@ -169,24 +169,18 @@ fn write_kept(out: &mut String, plan: &Plan) -> std::fmt::Result {
 fn write_stale(out: &mut String, plan: &Plan) -> std::fmt::Result {
     let stale = &plan.stale_brokers;
     let Some(kept) = &plan.source().inspection.log.image else { return Ok(()) };
-    let leaders = match quorate_inspect::recover::fences_all_brokers(&kept.image, stale) {
-        true => {
-            "all brokers are fenced, so that no stopped replica that lags is elected. Partitions wait for their last leaders, \
-                 or for eligible replicas"
-        }
-        false => "leaders and in-sync replicas stay as in the kept log",
-    };
+    writeln!(
+        out,
+        "  all brokers are fenced. Each partition waits for its last leader in the kept log, or for an eligible replica"
+    )?;
     if stale.is_empty() {
         return writeln!(
             out,
-            "  {leaders}. If a broker fell behind or lost its disk after its end, name it \
+            "  if a broker is gone, or fell behind or lost its disk after the end of that log, name it now \
              with --stale-brokers: it could lead, and the others would delete what it lacks"
         );
     }
-    writeln!(
-        out,
-        "  the brokers {stale:?} leave the in-sync replicas. Apart from that, {leaders}"
-    )?;
+    writeln!(out, "  the brokers {stale:?} leave the in-sync replicas")?;
     let topics = &kept.image.topics;
     let without_copy = topics.iter_by_name().flat_map(|topic| {
         let found =

@@ -41,16 +41,6 @@ impl CounterBumps {
     }
 }
 
-/// Whether a recovery fences all brokers: one that is not fenced has a replica that lags. The sessions of stopped brokers end one
-/// by one. So an unclean election would choose that replica, before anybody can turn such elections off.
-pub fn fences_all_brokers(image: &Image, stale_brokers: &[NodeId]) -> bool {
-    let may_lead = |id: &NodeId| {
-        !stale_brokers.contains(id) && image.cluster.broker(*id).is_some_and(|it| !it.fenced)
-    };
-    let mut all = image.topics.iter_by_id().flat_map(|it| image.topics.partitions(it.id));
-    all.any(|(_, it)| it.replicas().iter().any(|id| !it.isr().contains(id) && may_lead(id)))
-}
-
 /// The `min.insync.replicas` of a partition, if the cluster has eligible leader replicas. It then has a value in the metadata.
 fn min_isr(image: &Image, topic: &Topic, state: &PartitionState) -> Option<usize> {
     let value =
@@ -86,25 +76,19 @@ pub(super) fn raise(
         after.apply(&record).expect("it is about what is in the image");
         values.push(encode(&record));
     };
-    let fences_all = fences_all_brokers(image, stale_brokers);
     for topic in image.topics.iter_by_name() {
         for (index, partition) in image.topics.partitions(topic.id) {
             let mut state = partition.to_state();
             state.remove_stale(stale_brokers);
-            // It has no good copy, so it waits for its last leader.
-            if state.leader.is_some_and(|it| stale_brokers.contains(&it)) {
-                state.fence_all(image.features.elr_enabled().then_some(1));
-            } else if fences_all {
-                state.fence_all(min_isr(image, topic, &state));
-            }
+            state.fence_all(min_isr(image, topic, &state));
             let raised = Partition::new(raised(state, bumps.attempt));
             let raised = raised.expect("replicas and directories are as they were");
             push(raised.to_record(topic.id, index, version));
         }
     }
-    // Otherwise an unclean election could choose a stale broker before any broker has started.
-    for broker in image.cluster.brokers().filter(|it| fences_all || stale_brokers.contains(&it.id))
-    {
+    // Otherwise the sessions of the stopped brokers would end one by one. The highest id would be left in each ISR, or a replica
+    // that lags would win an unclean election.
+    for broker in image.cluster.brokers().filter(|it| !it.fenced) {
         let (broker_id, broker_epoch) = (broker.id.0, broker.epoch);
         push(
             BrokerRegistrationChangeRecord {

@@ -21,8 +21,11 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// With this many records, a batch stays far below Kafka's limit of 8 MiB, for all kinds of records.
-const RECORDS_A_BATCH: usize = 1_000;
+/// How many of these records go into one batch, so that it stays far below Kafka's limit of 8 MiB.
+fn records_per_batch(values: &[Bytes]) -> usize {
+    let largest = values.iter().map(Bytes::len).fold(1, usize::max);
+    ((4 << 20) / largest).clamp(1, 1_000)
+}
 
 /// Why a recovery failed or was incomplete.
 #[derive(Debug, thiserror::Error)]
@@ -248,10 +251,18 @@ impl Continuation {
         let mut batches = vec![encode_control_batch(end, plan.epoch, now_ms, &control)];
         end += control.len() as Offset;
         let (values, raised) = raised.unzip();
-        for records in values.unwrap_or_default().chunks(RECORDS_A_BATCH) {
+        let values = values.unwrap_or_default();
+        for records in values.chunks(records_per_batch(&values)) {
             batches.push(encode_data_batch(end, plan.epoch, now_ms, records));
             end += records.len() as Offset;
         }
         Continuation { batches, end, raised }
     }
+}
+
+#[cfg(test)]
+#[test]
+fn wide_partitions_get_smaller_batches() {
+    let count = |bytes: usize| records_per_batch(&[Bytes::new(), vec![0; bytes].into()]);
+    assert_eq!([100, 1 << 20, 5 << 20].map(count), [1_000, 4, 1]);
 }

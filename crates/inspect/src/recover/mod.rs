@@ -25,7 +25,7 @@ mod plan;
 mod probe;
 mod space;
 
-pub use bump::{CounterBumps, LEADER_EPOCH_MARGIN, PRODUCER_ID_MARGIN, fences_all_brokers};
+pub use bump::{CounterBumps, LEADER_EPOCH_MARGIN, PRODUCER_ID_MARGIN};
 pub use execute::{ExecuteError, RecoveryResult, execute};
 pub(crate) use new_log::unfinished;
 pub use other_logs::was_recovered_since;
