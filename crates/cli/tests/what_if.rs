@@ -121,29 +121,11 @@ fn leader_decides_whether_a_static_quorum_can_be_upgraded() {
 
 #[test]
 fn only_the_leaders_own_rule_decides_on_unclean_elections() {
-    use quorate_protocol::messages::incremental_alter_configs_request::{
-        AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
-    };
     let leader = crate::support::running::alone(&["broker.session.timeout.ms=600000"]);
     let _brokers = [0, 11, 12].map(|id| leader.broker(id, 1));
     leader.create("t", &[11]);
     leader.reassign("t", &[11, 12]);
-    let set = |node: &str, value: &str| {
-        let (name, value) = ("unclean.leader.election.enable".into(), Some(value.into()));
-        let configs = vec![AlterableConfig { name, value, ..Default::default() }];
-        let resources = vec![AlterConfigsResource {
-            resource_type: 4,
-            resource_name: node.into(),
-            configs,
-            ..Default::default()
-        }];
-        let mut connection =
-            quorate_client::Connection::connect(&leader.address, Default::default()).unwrap();
-        let response = connection
-            .call(IncrementalAlterConfigsRequest { resources, ..Default::default() })
-            .unwrap();
-        assert_eq!(response.responses[0].error_code, 0, "{response:?}");
-    };
+    let set = |node, value| leader.set_for_brokers(node, "unclean.leader.election.enable", value);
     let (dir, file) = (leader.node.dir().display().to_string(), leader.node.file());
     let is_unclean = |source: &[&str]| {
         let answer = quorate(&[&["what-if", "--fence", "11"], source].concat());

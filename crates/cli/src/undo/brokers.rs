@@ -2,18 +2,22 @@
 //! cannot apply one of its dynamic settings ignores all of them.
 
 use crate::failure::Failure;
+use crate::quorum::questions::{self, at_once};
 use quorate_base::NodeId;
-use quorate_client::{Connection, Options, host_port};
+use quorate_client::{Connection, Quorum, host_port};
 use quorate_metadata::{Broker, ConfigResourceKind, Image};
 use quorate_protocol::AnyRequest;
 use quorate_protocol::messages::IncrementalAlterConfigsRequest;
 use quorate_protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
 
+/// How many listeners are tried at the same time.
+const AT_ONCE: usize = 16;
+
 /// Lets brokers validate their own settings in this request. Nothing changes.
-pub fn check(request: &AnyRequest, image: &Image, client: &Options) -> Result<(), Failure> {
+pub fn check(request: &AnyRequest, image: &Image, quorum: &Quorum) -> Result<(), Failure> {
     let AnyRequest::IncrementalAlterConfigs(request) = request else { return Ok(()) };
     for resource in request.resources.iter().filter(|it| is_for_brokers(it, image)) {
-        let mut connection = connect(resource, image, client).map_err(|why| {
+        let mut connection = connect(resource, image, quorum).map_err(|why| {
             Failure::failed(format!(
                 "only a broker can check settings of brokers, and none could be asked: {why}\nUse a login that brokers accept too, or \
                  kafka-configs.sh --bootstrap-server. If the setting keeps the broker from running, add --without-broker\nNothing was changed"
@@ -39,15 +43,25 @@ fn is_for_brokers(resource: &AlterConfigsResource, image: &Image) -> bool {
 fn connect(
     resource: &AlterConfigsResource,
     image: &Image,
-    client: &Options,
+    quorum: &Quorum,
 ) -> Result<Connection, String> {
     let named: Option<NodeId> = resource.resource_name.parse().ok();
     let is_wanted = |it: &&Broker| !it.fenced && named.is_none_or(|id| id == it.id);
     let mut why = "none is running".to_owned();
-    for listener in image.cluster.brokers().filter(is_wanted).flat_map(|it| &it.listeners) {
-        match crate::quorum::questions::connect(&host_port(&listener.host, listener.port), client) {
-            Ok(connection) => return Ok(connection),
-            Err(error) => why = error,
+    let listeners = image.cluster.brokers().filter(is_wanted).flat_map(|it| &it.listeners);
+    let addresses = Vec::from_iter(listeners.map(|it| host_port(&it.host, it.port)));
+    let client = quorum.options();
+    for some in addresses.chunks(AT_ONCE) {
+        let tried =
+            at_once(some.iter().enumerate(), |(at, it)| (at, questions::connect(it, client)));
+        for result in tried.into_values() {
+            match result {
+                Ok(connection) => return Ok(connection),
+                Err(error) => why = error,
+            }
+        }
+        if quorum.is_over() {
+            return Err(format!("{why}. The time of --timeout-ms is over"));
         }
     }
     Err(why)

@@ -104,7 +104,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     for request in plan.requests().into_iter().filter_map(as_check) {
         send(described.leader.connection(), &request, "Nothing was changed")?;
         if !parsed.has("without-broker") {
-            brokers::check(&request, live.image(), quorum.options())?;
+            brokers::check(&request, live.image(), &quorum)?;
         }
     }
     // Names the cluster, because every cluster has a change at this offset.

@@ -8,6 +8,9 @@ use quorate_protocol::messages::AlterPartitionReassignmentsRequest;
 use quorate_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
+use quorate_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
+};
 use quorate_testkit::{SimulatedBroker, free_port};
 use serde_json::Value;
 
@@ -115,6 +118,26 @@ impl Running {
             vec![ReassignableTopic { name: topic.into(), partitions, ..Default::default() }];
         let request = AlterPartitionReassignmentsRequest { topics, ..Default::default() };
         Connection::connect(&self.address, Options::default()).unwrap().call(request).unwrap();
+    }
+
+    /// Sets a dynamic value for the node with this id, or for all if `node` is empty.
+    pub fn set_for_brokers(&self, node: &str, name: &str, value: &str) {
+        let configs = vec![AlterableConfig {
+            name: name.into(),
+            value: Some(value.into()),
+            ..Default::default()
+        }];
+        let resources = vec![AlterConfigsResource {
+            resource_type: 4,
+            resource_name: node.into(),
+            configs,
+            ..Default::default()
+        }];
+        let mut connection = Connection::connect(&self.address, Options::default()).unwrap();
+        let response = connection
+            .call(IncrementalAlterConfigsRequest { resources, ..Default::default() })
+            .unwrap();
+        assert_eq!(response.responses[0].error_code, 0, "{response:?}");
     }
 
     pub fn log(self) -> String {
