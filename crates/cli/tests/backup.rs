@@ -503,3 +503,11 @@ fn damaged_backup_gets_no_advice_for_voters() {
     answer.assert_err(3, "begin a new backup");
     assert!(!answer.err.contains("voters"), "{answer:?}");
 }
+
+#[test]
+fn only_its_owner_may_read_a_new_backup() {
+    let (node, server) = lone_quorum(1);
+    let to = node.dir().with_file_name("backup");
+    backup(&server.await_active(), &to).assert_out(0, "everything committed");
+    assert_eq!(std::os::unix::fs::MetadataExt::mode(&fs::metadata(to).unwrap()) & 0o777, 0o700);
+}

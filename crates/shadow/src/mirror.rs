@@ -18,6 +18,7 @@ use quorate_storage::{
     LogConfig, LogReader, LogWriter, METADATA_DIR, ReadOnlyDisk, Snapshots, StorageError, open_log,
     remove_leftovers,
 };
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -135,7 +136,11 @@ impl Mirror {
         now_ms: i64,
     ) -> Result<Mirror, ShadowError> {
         let disk: Arc<dyn Disk> = Arc::new(FileDisk);
-        disk.create_dir_all(dir).map_err(|source| storage_at(dir, source))?;
+        if !dir.is_dir() {
+            disk.create_dir_all(dir).map_err(|source| storage_at(dir, source))?;
+            // The metadata has secrets. Some file systems have no modes, so this may fail.
+            let _ = std::fs::set_permissions(dir, PermissionsExt::from_mode(0o700));
+        }
         adopt(disk.as_ref(), dir, cluster_id, purpose, now_ms)?;
         let lock = disk.lock(&dir.join(LOCK))?;
         let metadata = dir.join(METADATA_DIR);

@@ -11,6 +11,7 @@ use quorate_storage::{
 };
 use std::fs;
 use std::io;
+use std::os::unix::fs::DirBuilderExt;
 use std::os::unix::fs::{MetadataExt, chown};
 use std::path::{Path, PathBuf};
 
@@ -139,6 +140,10 @@ pub fn set_aside(config: &StorageConfig, cluster_id: &str) -> Result<Vec<PathBuf
                 Failure::failed(format!("cannot move {} to {to}: {error}", from.display()))
             })?;
         }
+        // A user may be allowed to create a folder there, but not to read the list.
+        if let Some(Ok(parent)) = to.parent().map(fs::File::open) {
+            parent.sync_all()?;
+        }
         for changed in [dir.as_path(), to.as_path()] {
             fs::File::open(changed).and_then(|it| it.sync_all())?;
         }
@@ -173,8 +178,11 @@ fn folder_for(dir: &Path, first: &str) -> Result<PathBuf, (PathBuf, io::Error)> 
     let beside = root.parent().map(|it| it.join(format!("{name}.replaced-{stamp}")));
     let mut failed = None;
     for folder in beside.into_iter().chain([inside]) {
-        let moved =
-            fs::create_dir(&folder).and_then(|()| fs::rename(root.join(first), folder.join(first)));
+        // The log has secrets, and may leave the directory that has protected them.
+        let moved = fs::DirBuilder::new()
+            .mode(0o700)
+            .create(&folder)
+            .and_then(|()| fs::rename(root.join(first), folder.join(first)));
         match moved {
             Ok(()) => return Ok(folder),
             Err(error) => {
