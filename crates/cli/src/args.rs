@@ -151,6 +151,32 @@ impl Parsed {
     }
 }
 
+/// Fails if this process's command line has an option before and after a subcommand, with different values. Clap keeps only the last.
+pub fn refuse_overridden(command: &Command, parsed: &Parsed) -> Result<(), Failure> {
+    fn without_globals(command: Command) -> Command {
+        command.mut_args(|it| it.global(false)).mut_subcommands(without_globals)
+    }
+    let unmerged = without_globals(command.clone()).ignore_errors(true).try_get_matches().ok();
+    let mut level = unmerged.as_ref().map(|it| (command, it, &parsed.matches));
+    while let Some((command, own, merged)) = level {
+        for name in
+            command.get_arguments().filter(|it| it.is_global_set()).map(|it| it.get_id().as_str())
+        {
+            if let [Some(first), Some(last)] = [own, merged].map(|it| it.get_raw(name)?.next())
+                && first != last
+            {
+                return Err(Failure::usage(format!(
+                    "--{name} is given twice, with different values; leave one out"
+                )));
+            }
+        }
+        level = own.subcommand().and_then(|(name, own)| {
+            Some((command.find_subcommand(name)?, own, merged.subcommand_matches(name)?))
+        });
+    }
+    Ok(())
+}
+
 /// A command whose options Kafka's tool has too. These tools accept unambiguous prefixes of option names, so scripts
 /// may use them. Quorate's other commands do not: a prefix can change its meaning when an option is added.
 pub fn as_kafkas_tool(command: Command) -> Command {

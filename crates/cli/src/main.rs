@@ -97,7 +97,8 @@ fn main() -> ExitCode {
     let (name, parsed) = all.subcommand();
     let entry = COMMANDS.iter().find(|(describe, _)| describe().get_name() == name);
     let (_, run) = entry.expect("clap knows the same commands");
-    let result = parsed.run(run).and_then(|()| match output::failure() {
+    let result = args::refuse_overridden(&command(), &all).and_then(|()| parsed.run(run));
+    let result = result.and_then(|()| match output::failure() {
         None => Ok(()),
         Some(why) => Err(Failure::failed(format!("cannot write to standard output: {why}"))),
     });

@@ -110,3 +110,11 @@ fn file_for_zookeepers_tls_must_enable_it() {
     quorate(&[&line[..], &["--zk-tls-config-file", file.path().to_str().unwrap()]].concat())
         .assert_err(2, "has no effect");
 }
+
+#[test]
+fn option_before_and_after_a_subcommand_is_refused() {
+    quorate(&["quorum", "-b", "127.0.0.1:1", "status", "-b", "127.0.0.1:2"])
+        .assert_err(2, "--bootstrap is given twice");
+    quorate(&["--cluster", "a", "status", "--cluster", "b"])
+        .assert_err(2, "--cluster is given twice");
+}
