@@ -3,7 +3,7 @@
 
 use crate::properties::Properties;
 use crate::values::{Problem, Values};
-use regex_lite::Regex;
+use regex_lite::{Regex, RegexBuilder};
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -20,6 +20,33 @@ const INTERNAL: &[&str] = &[
     "__quorate_load_history",
     "__quorate_operations",
 ];
+
+/// The limit for the bytes of a request's names times the bytes of the compiled pattern. That much takes about a tenth of a second.
+const MATCHING_WORK_MAX: usize = 1 << 29;
+/// The length of the longest name of a topic.
+const NAME_BYTES_MAX: usize = 249;
+
+/// A regular expression for a whole name.
+#[derive(Clone, Debug)]
+struct NamePattern {
+    /// As it was written.
+    text: String,
+    whole: Regex,
+    /// How many bytes of names one request may have.
+    bytes_max: usize,
+}
+
+impl NamePattern {
+    /// Each byte of a name may visit the whole compiled pattern, which `{1,100}` makes large. Only a limit reveals its size.
+    fn compile(text: &str) -> Option<NamePattern> {
+        let anchored = format!("^(?:{text})$");
+        (8..=24).map(|power| 1 << power).find_map(|size| {
+            let whole = RegexBuilder::new(&anchored).size_limit(size).build().ok()?;
+            let bytes_max = (MATCHING_WORK_MAX / size).max(NAME_BYTES_MAX);
+            Some(NamePattern { text: text.to_owned(), whole, bytes_max })
+        })
+    }
+}
 
 /// The allowed values of one property of a topic.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -89,8 +116,7 @@ impl fmt::Display for Rule {
 /// The rules for topics of this cluster. By default, there are none.
 #[derive(Clone, Debug, Default)]
 pub struct TopicPolicy {
-    /// A regular expression for the whole name, as it was written and compiled.
-    name: Option<(String, Regex)>,
+    name: Option<NamePattern>,
     partitions: Option<Rule>,
     replication_factor: Option<Rule>,
     /// By the name of the topic configuration.
@@ -124,9 +150,20 @@ impl TopicPolicy {
             && !self.except.contains(&principal.to_string())
     }
 
+    /// Fails if it could take too long to check names with this many bytes in total. One valid name never does.
+    pub fn check_name_bytes(&self, bytes: usize) -> Result<(), String> {
+        match self.name.as_ref().filter(|it| bytes > it.bytes_max) {
+            None => Ok(()),
+            Some(NamePattern { bytes_max, .. }) => Err(format!(
+                "The names in this request have {bytes} bytes, but only {bytes_max} can be compared with {PREFIX}name at once. Send \
+                 several requests."
+            )),
+        }
+    }
+
     /// Checks the name and the replication factor of a new topic.
     pub fn check_new(&self, topic: &str, replication_factor: usize) -> Result<(), String> {
-        if let Some((pattern, whole)) = &self.name
+        if let Some(NamePattern { text: pattern, whole, .. }) = &self.name
             && !whole.is_match(topic)
         {
             return Err(format!(
@@ -166,7 +203,7 @@ impl fmt::Display for TopicPolicy {
         let rules = rules.into_iter().filter_map(|(name, rule)| Some((name, rule.as_ref()?)));
         let rules = rules.chain(self.configs.iter().map(|(name, rule)| (name.as_str(), rule)));
         let mut all: Vec<String> = rules.map(|(name, rule)| format!("{name} {rule}")).collect();
-        all.extend(self.name.iter().map(|(pattern, _)| format!("name {pattern}")));
+        all.extend(self.name.iter().map(|it| format!("name {}", it.text)));
         if all.is_empty() {
             return f.write_str("none");
         }
@@ -190,9 +227,9 @@ pub(super) fn read_topic_policy(v: &mut Values<'_>, properties: &Properties) -> 
         let Some(subject) = property.key.strip_prefix(PREFIX) else { continue };
         let value = property.value.trim();
         match subject {
-            "name" => match Regex::new(&format!("^(?:{value})$")) {
-                Ok(whole) => policy.name = Some((value.to_owned(), whole)),
-                Err(_) => v.wrong(property, "expected a regular expression for the whole name"),
+            "name" => match NamePattern::compile(value) {
+                Some(pattern) => policy.name = Some(pattern),
+                None => v.wrong(property, "expected a regular expression for the whole name"),
             },
             "except" => {
                 let all = crate::node::read_principals(v, &property.key).into_iter();

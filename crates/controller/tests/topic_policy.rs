@@ -137,3 +137,28 @@ fn changes_follow_the_rules() {
     assert_eq!(grow(11), "POLICY_VIOLATION");
     assert_eq!(grow(10), "UNKNOWN_TOPIC_OR_PARTITION", "allowed, but there is no such topic");
 }
+
+#[test]
+fn large_pattern_limits_the_names_of_a_request() {
+    let is_too_much = |pattern: &str, count: usize| {
+        let mut desk = desk();
+        let rule = format!("quorate.topic.policy.name={pattern}");
+        let rule = Properties::parse(rule.as_bytes(), "test").expect("properties");
+        desk.config.settings.topic_policy = TopicPolicy::read(&rule).expect("a valid rule");
+        let topic = |index| CreatableTopic {
+            name: format!("{index:040}").into(),
+            num_partitions: 1,
+            replication_factor: 1,
+            ..Default::default()
+        };
+        let request =
+            CreateTopicsRequest { topics: (0..count).map(topic).collect(), ..Default::default() };
+        let (response, _) =
+            desk.decide(|env, draft, context| create_topics(env, draft, context, &request));
+        response.topics[0].error_message.as_ref().is_some_and(|it| it.contains("several requests"))
+    };
+    let large = "([a-z0-9-]{1,64}[.]?){1,4}";
+    assert!(is_too_much(large, 2_000));
+    assert!(!is_too_much(large, 100));
+    assert!(!is_too_much("[a-z]+[.][a-z0-9.-]+", 10_000));
+}

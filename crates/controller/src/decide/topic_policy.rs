@@ -21,6 +21,17 @@ pub(super) fn check_policy(
     check(policy).map_err(|why| ApiError::new(ErrorCode::PolicyViolation, why))
 }
 
+/// Refuses a request whose new names would keep the controller busy for too long.
+pub(super) fn check_work<'a>(
+    env: &Env<'_>,
+    context: &RequestContext,
+    topics: impl Iterator<Item = &'a str>,
+) -> Result<(), ApiError> {
+    let policy = &env.config.settings.topic_policy;
+    let bytes = topics.filter(|it| policy.applies(it, &context.principal)).map(str::len).sum();
+    policy.check_name_bytes(bytes).map_err(|why| ApiError::new(ErrorCode::PolicyViolation, why))
+}
+
 /// Checks a configuration. Without a value of its own, the topic inherits one.
 pub(super) fn check_config(
     env: &Env<'_>,

@@ -4,7 +4,7 @@ use crate::decide::configs;
 use crate::decide::effective_configs::effective_new_topic_configs;
 use crate::decide::names::without_duplicates;
 use crate::decide::refusal::{ApiError, code_and_text};
-use crate::decide::topic_policy::{check_config, check_policy};
+use crate::decide::topic_policy::{check_config, check_policy, check_work};
 use crate::mutation_quota::MutationLimit;
 use crate::new_partitions::{self, MAX_PARTITIONS_PER_REQUEST, MAX_REPLICAS_PER_REQUEST};
 use crate::placement;
@@ -30,8 +30,8 @@ const FIRST_VERSION_WITH_DELETION_DISABLED: i16 = 3;
 
 /// Creates topics, each completely or not at all.
 ///
-/// Errors: POLICY_VIOLATION for more than 10,000 partitions or records, 100,000 replicas, or 4 MiB of settings in one request.
-/// For a topic, in this order:
+/// Errors: POLICY_VIOLATION for more than 10,000 partitions or records, 100,000 replicas, or 4 MiB of settings in one request,
+/// or for more names than the rule for names can check. For a topic, in this order:
 /// INVALID_REQUEST (named twice, or the metadata log's name), TOPIC_AUTHORIZATION_FAILED, TOPIC_ALREADY_EXISTS,
 /// INVALID_TOPIC_EXCEPTION, INVALID_CONFIG, and for its partitions INVALID_REQUEST, INVALID_REPLICA_ASSIGNMENT,
 /// INVALID_REPLICATION_FACTOR, INVALID_PARTITIONS, and POLICY_VIOLATION if a rule of this cluster forbids the topic.
@@ -76,6 +76,9 @@ pub fn create_topics_within(
     if bytes > super::configs::VALUE_BYTES_MAX {
         let why = "The configurations in this request have more than 4 MiB in total. Send several requests.";
         return refuse_all(request, &ApiError::new(ErrorCode::PolicyViolation, why));
+    }
+    if let Err(refusal) = check_work(env, context, wanted.iter().map(|it| it.name.as_str())) {
+        return refuse_all(request, &refusal);
     }
 
     let before = draft.checkpoint();
