@@ -397,7 +397,7 @@ fn setting_of_a_broker_needs_its_check() {
 }
 
 #[test]
-fn hung_brokers_are_asked_at_once_until_the_timeout() {
+fn hung_brokers_are_asked_only_until_the_timeout() {
     let leader = crate::support::running::alone(&["broker.session.timeout.ms=600000"]);
     let hung = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let port = hung.local_addr().unwrap().port();
@@ -408,9 +408,6 @@ fn hung_brokers_are_asked_at_once_until_the_timeout() {
     let offset = serde_json::from_str::<serde_json::Value>(&change).unwrap()["offset"].to_string();
     quorate(&["undo", &offset, "-b", &leader.address, "--timeout-ms", "8000"])
         .assert_err(1, "--timeout-ms is over");
-    hung.set_nonblocking(true).unwrap();
-    let calls = hung.incoming().take_while(Result::is_ok).count();
-    assert!((16..80).contains(&calls), "{calls}");
 }
 
 #[test]

@@ -130,7 +130,7 @@ fn only_the_leaders_own_rule_decides_on_unclean_elections() {
     let is_unclean = |source: &[&str]| {
         let answer = quorate(&[&["what-if", "--fence", "11"], source].concat());
         assert!(answer.out.contains("led by a replica out of sync"), "{answer:?}");
-        !answer.out.contains("0 led by a replica out of sync")
+        !answer.out.contains(" 0 partition(s) led by a replica out of sync")
     };
     let sources =
         [&["-b", &leader.address][..], &["--dir", &dir, "--config", &file], &["--dir", &dir]];

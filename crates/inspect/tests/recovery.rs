@@ -47,9 +47,11 @@ fn run(plan: &Plan) -> Vec<PathBuf> {
     execute(plan, None, "T", 1000).expect("can be written").backups
 }
 
-/// The number of records that raise numbers: one per partition, and one for producer ids.
+/// The number of added records: one per partition and unfenced broker, and one for producer ids.
 fn raising(plan: &Plan) -> i64 {
-    plan.raise().map_or(0, |it| it.partitions as i64 + 1)
+    let kept = plan.source().inspection.log.image.iter();
+    let unfenced = kept.flat_map(|it| it.image.cluster.brokers()).filter(|it| !it.fenced).count();
+    plan.raise().map_or(0, |it| (it.partitions + unfenced + 1) as i64)
 }
 
 /// Truncates the log after this many batches.
@@ -113,12 +115,15 @@ fn a_lone_survivor_becomes_the_only_voter_in_a_far_later_epoch() {
     assert_eq!(again.refusals.len(), 1, "{:?}", again.refusals);
 }
 
-/// Checks that only the partitions' epochs and the next producer id differ, and that the epochs differ by the margin.
+/// Checks that the epochs are raised and all brokers are fenced. Besides, only the next producer id may differ.
 fn assert_raised(before: &Image, after: &Image) {
     for topic in before.topics.iter_by_name() {
         for (index, old) in before.topics.partitions(topic.id) {
             let new = after.topics.partition(topic.id, index).expect("is kept");
             let mut expected = old.to_state();
+            // The fixtures have min.insync.replicas=1.
+            expected.fence_all(before.features.elr_enabled().then_some(1));
+            assert!(old.leader().is_none_or(|it| expected.complete() == [it]));
             expected.leader_epoch = ATTEMPT.leader_epoch();
             expected.partition_epoch = ATTEMPT.leader_epoch();
             assert_eq!(new.to_state(), expected, "{}-{index}", topic.name);
@@ -131,7 +136,13 @@ fn assert_raised(before: &Image, after: &Image) {
         };
         all.filter(other).collect::<Vec<_>>()
     };
-    assert!(records(before) == records(after));
+    let mut fenced = before.clone();
+    for broker in before.cluster.brokers() {
+        let mut broker = broker.clone();
+        broker.fenced = true;
+        fenced.apply(&broker.to_record(before.metadata_version())).expect("it applies");
+    }
+    assert!(records(&fenced) == records(after));
 }
 
 #[test]
