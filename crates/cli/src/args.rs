@@ -153,15 +153,12 @@ impl Parsed {
 
 /// Fails if this process's command line has an option before and after a subcommand, with different values. Clap keeps only the last.
 pub fn refuse_overridden(command: &Command, parsed: &Parsed) -> Result<(), Failure> {
-    fn without_globals(command: Command) -> Command {
-        command.mut_args(|it| it.global(false)).mut_subcommands(without_globals)
-    }
-    let unmerged = without_globals(command.clone()).ignore_errors(true).try_get_matches().ok();
+    let unmerged = without_globals(command.clone(), &[]).ignore_errors(true).try_get_matches().ok();
     let mut level = unmerged.as_ref().map(|it| (command, it, &parsed.matches));
+    let mut names = Vec::new();
     while let Some((command, own, merged)) = level {
-        for name in
-            command.get_arguments().filter(|it| it.is_global_set()).map(|it| it.get_id().as_str())
-        {
+        names.extend(globals(command).map(|it| it.get_id().as_str()));
+        for name in &names {
             if let [Some(first), Some(last)] = [own, merged].map(|it| it.get_raw(name)?.next())
                 && first != last
             {
@@ -175,6 +172,19 @@ pub fn refuse_overridden(command: &Command, parsed: &Parsed) -> Result<(), Failu
         });
     }
     Ok(())
+}
+
+fn globals(command: &Command) -> impl Iterator<Item = &Arg> {
+    command.get_arguments().filter(|it| it.is_global_set())
+}
+
+/// Gives each subcommand its own copies of the global options, so that each level keeps its values.
+fn without_globals(command: Command, inherited: &[Arg]) -> Command {
+    let is_missing = |arg: &&Arg| command.get_arguments().all(|it| it.get_id() != arg.get_id());
+    let missing = Vec::from_iter(inherited.iter().filter(is_missing).cloned());
+    let command = command.args(missing);
+    let all = Vec::from_iter(globals(&command).cloned());
+    command.mut_args(|it| it.global(false)).mut_subcommands(|it| without_globals(it, &all))
 }
 
 /// A command whose options Kafka's tool has too. These tools accept unambiguous prefixes of option names, so scripts

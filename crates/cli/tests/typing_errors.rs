@@ -117,4 +117,8 @@ fn option_before_and_after_a_subcommand_is_refused() {
         .assert_err(2, "--bootstrap is given twice");
     quorate(&["--cluster", "a", "status", "--cluster", "b"])
         .assert_err(2, "--cluster is given twice");
+    quorate(&["quorum", "--cluster", "a", "status", "--cluster", "b"])
+        .assert_err(2, "--cluster is given twice");
+    quorate(&["quorum", "--cluster", "a", "-b", "a:1", "status", "-b", "b:1"])
+        .assert_err(2, "--bootstrap is given twice");
 }
