@@ -13,7 +13,8 @@ use std::path::Path;
 use std::time::Duration;
 
 const MIN_ISR: &str = "min.insync.replicas";
-const UNCLEAN: &str = "unclean.leader.election.enable";
+/// The name of the setting for unclean elections.
+pub const UNCLEAN: &str = "unclean.leader.election.enable";
 const NAME_A_BROKER: &str = "The brokers' files may have another one: pass such a file with --config, or name a broker with --bootstrap";
 /// How long a broker may take to accept a connection, and to respond.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -184,7 +185,7 @@ impl Assumptions {
 }
 
 /// Whether some topic takes this setting from a node's file.
-fn needs_default(image: &Image, name: &str) -> bool {
+pub fn needs_default(image: &Image, name: &str) -> bool {
     let lacks = |resource| image.configs.value(&resource, name).is_none();
     lacks(ConfigResource::default_broker())
         && image.topics.iter_by_id().any(|it| lacks(ConfigResource::topic(it.name.clone())))

@@ -5,7 +5,6 @@ mod preview;
 use crate::args::{Parsed, command_config, flag, option, repeated, words};
 use crate::command_config::client_options;
 use crate::failure::Failure;
-use crate::shadow::arguments::election_rules;
 use crate::{lockout, peers, running_brokers, stale_brokers, wall_clock};
 use clap::Command;
 use quorate_base::{Attempt, NodeId};
@@ -18,7 +17,6 @@ use quorate_inspect::recover::{
 };
 use quorate_server::audit::file::file_time;
 use quorate_server::driver::clock::wall_ms;
-use quorate_shadow::restore::unclean_topics;
 use quorate_storage::read_properties;
 use std::path::{Path, PathBuf};
 
@@ -92,9 +90,15 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     let probed = ask(parsed, &plan, &request)?;
     out!("{}", preview::text(&plan, &probed));
     if let Some(image) = kept.filter(|_| !plan.may_lose.is_empty()) {
-        let rules =
-            parsed.value("config").and_then(|it| election_rules(it).ok()).unwrap_or_default();
-        out!("{}", stale_brokers::unclean(&unclean_topics(image, &rules)));
+        let topics =
+            stale_brokers::unclean_topics(image, parsed.value("config"), &plan.new_voters.ids())?;
+        out!("{}", stale_brokers::unclean(&topics));
+        if file.is_none() && crate::assumptions::needs_default(image, crate::assumptions::UNCLEAN) {
+            outln!(
+                "note: if the controllers' files have unclean.leader.election.enable=true, the first broker that starts leads, and the \
+                 others delete what it lacks. Add --config to check that"
+            );
+        }
     }
     let remedy = "Recover one voter alone, and set this user's password with kafka-configs.sh before you add others";
     if let Some(why) = file.zip(kept).and_then(|(file, it)| lockout::find(file, it, remedy)) {

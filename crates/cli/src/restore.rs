@@ -6,7 +6,7 @@ mod summary;
 use crate::args::{Parsed, command_config, flag, option, repeated};
 use crate::command_config::client_options;
 use crate::failure::Failure;
-use crate::shadow::arguments::{election_rules, fresh_uuid, seed, wall_ms};
+use crate::shadow::arguments::{fresh_uuid, seed, wall_ms};
 use crate::storage_tool::{initial_voters, scram};
 use crate::{lockout, peers, running_brokers, stale_brokers};
 use clap::Command;
@@ -18,9 +18,7 @@ use quorate_inspect::{InspectOptions, inspect};
 use quorate_metadata::Image;
 use quorate_ops::history::parse_utc;
 use quorate_protocol::control::{Voter, VoterEndpoint};
-use quorate_shadow::restore::{
-    Corrections, CounterMargins, RestoreResult, Target, find, unclean_topics,
-};
+use quorate_shadow::restore::{Corrections, CounterMargins, RestoreResult, Target, find};
 use quorate_shadow::{Backup, ClockFault};
 use quorate_storage::{
     CommittedStore, Disk, ElectionState, FileDisk, FormatSpec, InitialVoters, METADATA_DIR,
@@ -146,9 +144,11 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
             utc_text(wall_ms())
         );
     }
-    if let Some(file) = parsed.value("config") {
+    if let Some((file, config)) = &config {
+        let voters =
+            initial_voters(parsed, config).map(|it| voter_ids(&it, config)).unwrap_or_default();
         restored.consequences.unclean_topics =
-            unclean_topics(&restored.image, &election_rules(file)?);
+            stale_brokers::unclean_topics(&restored.image, Some(file), &voters)?;
     }
     out!("{}", summary::text(&restored));
     if restored.newest_end.epoch > attempt.leader_epoch() {
@@ -270,10 +270,7 @@ fn new_voters(
         }]),
         other => other,
     };
-    let ids: Vec<NodeId> = match &voters {
-        InitialVoters::Explicit(all) => all.iter().map(|it| it.key.id).collect(),
-        _ => config.static_voters.iter().map(|it| it.id).collect(),
-    };
+    let ids = voter_ids(&voters, config);
     if !ids.contains(&config.node_id) {
         return Err(Failure::usage(format!(
             "{file} is for node {}, but the voters of the new quorum are {ids:?}. Restore only voters; nothing was written",
@@ -289,6 +286,13 @@ fn new_voters(
         )));
     }
     Ok((voters, is_alone))
+}
+
+fn voter_ids(voters: &InitialVoters, config: &StorageConfig) -> Vec<NodeId> {
+    match voters {
+        InitialVoters::Explicit(all) => all.iter().map(|it| it.key.id).collect(),
+        _ => config.static_voters.iter().map(|it| it.id).collect(),
+    }
 }
 
 fn corrections(parsed: &Parsed, attempt: Attempt, newest: &Image) -> Result<Corrections, Failure> {

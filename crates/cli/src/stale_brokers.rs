@@ -2,8 +2,10 @@
 
 use crate::args::{Parsed, repeated};
 use crate::failure::Failure;
+use crate::shadow::arguments::election_rules;
 use clap::Arg;
 use quorate_base::NodeId;
+use quorate_controller::ControllerConfig;
 use quorate_metadata::Image;
 use std::collections::BTreeSet;
 
@@ -46,6 +48,23 @@ pub fn without_copy(partitions: &[String]) -> String {
         partitions[..partitions.len().min(NAMED)].join(", "),
         if partitions.len() > NAMED { ", ..." } else { "" }
     )
+}
+
+/// The topics that any broker may lead under one of these voters. If there are none, the controller of `file` counts.
+pub fn unclean_topics(
+    image: &Image,
+    file: Option<&str>,
+    voters: &[NodeId],
+) -> Result<Vec<String>, Failure> {
+    let rules = file.map(election_rules).transpose()?.unwrap_or_default();
+    let of = |node_id| {
+        quorate_shadow::restore::unclean_topics(
+            image,
+            &ControllerConfig { node_id, ..rules.clone() },
+        )
+    };
+    let ids = if voters.is_empty() { &[rules.node_id] } else { voters };
+    Ok(Vec::from_iter(BTreeSet::from_iter(ids.iter().copied().flat_map(of))))
 }
 
 /// A line about the topics that any broker may lead. Empty if there are none.

@@ -227,3 +227,15 @@ fn recovery_lets_no_stopped_replica_that_lags_lead() {
         assert_eq!((partition.leader(), partition.isr()), (None, &[NodeId(11)][..]), "{name}");
     }
 }
+
+#[test]
+fn recovery_without_a_file_warns_of_unclean_elections() {
+    let old = running::alone(&["broker.session.timeout.ms=600000"]);
+    let _brokers = [old.broker(11, 1), old.broker(12, 1)];
+    old.create("t", &[11, 12]);
+    old.set_for_brokers("1", "unclean.leader.election.enable", "true");
+    let (node, _) = old.stop();
+    let answer = quorate(&["recover", &node.dir().display().to_string(), "--ignore-majority"]);
+    answer.assert_out(0, "allow unclean elections");
+    answer.assert_out(0, "Add --config to check that");
+}
