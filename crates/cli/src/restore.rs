@@ -129,14 +129,13 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
         point.restore(CounterMargins::of(attempt), &corrections).ok_or_else(|| {
             Failure::failed("the epoch in the backup is too close to the largest possible one")
         })?;
-    let checksum = corrections.checksum(restored.id);
-    if let Some(other) = parsed.value("checksum").filter(|it| !it.eq_ignore_ascii_case(&checksum)) {
-        let message = format!(
-            "refused, nothing was written: this restore has the checksum {checksum}, not {other}. The controllers would have different \
-             metadata. Compare the backup, --offset, --attempt, --broker-dir, --stale-brokers and the passwords of --add-scram"
-        );
-        return Err(Failure { message, exit_code: 3 });
-    }
+    let id = restored.id;
+    let checksum = |voters: &InitialVoters, config: &StorageConfig| {
+        same_checksum(
+            parsed,
+            corrections.checksum(id, &describe_quorum(&cluster_id, voters, config)),
+        )
+    };
     if matches!(target, Target::TimeMs(_)) && restored.target == restored.backup_end {
         outln!(
             "WARNING: the backup holds nothing after --time, so all of it is restored, and no change is undone that it has. \
@@ -180,7 +179,12 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
             outln!("\nWARNING: {why}");
         }
         let of_file = config.iter().flat_map(|(file, config)| {
-            [new_voters(parsed, file, config, attempt).err(), check_directories(config).err()]
+            [
+                new_voters(parsed, file, config, attempt)
+                    .and_then(|(voters, _)| checksum(&voters, config))
+                    .err(),
+                check_directories(config).err(),
+            ]
         });
         let of_brokers =
             brokers::check_places_are_known(parsed, &restored.consequences, lacks_records).err();
@@ -209,6 +213,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     // A running quorum matters more than a mistake in the arguments.
     check_nobody_is_alive(parsed, Path::new(from), Path::new(file), listed, &cluster_id)?;
     let (voters, is_alone) = voters?;
+    let checksum = checksum(&voters, &config)?;
     if let Some(why) = locked_out(file, &restored) {
         if !is_alone {
             let message = format!("refused, nothing was written: {why}");
@@ -286,6 +291,39 @@ fn new_voters(
         )));
     }
     Ok((voters, is_alone))
+}
+
+/// A text that is equal on all controllers of the new quorum. Static voters may know each other by different addresses.
+fn describe_quorum(cluster_id: &str, voters: &InitialVoters, config: &StorageConfig) -> String {
+    let describe = |it: &Voter| {
+        let addresses = it.endpoints.iter().map(|it| format!(" {}:{}", it.host, it.port));
+        format!(
+            "{} {}{}",
+            it.key.id,
+            it.key.directory_id.unwrap_or_default(),
+            String::from_iter(addresses)
+        )
+    };
+    let mut all: Vec<String> = match voters {
+        InitialVoters::Explicit(all) => all.iter().map(describe).collect(),
+        _ => voter_ids(voters, config).iter().map(NodeId::to_string).collect(),
+    };
+    all.sort();
+    format!("{cluster_id} {}", all.join(","))
+}
+
+/// Returns the checksum of this restore, unless `--checksum` is another one.
+fn same_checksum(parsed: &Parsed, checksum: String) -> Result<String, Failure> {
+    let Some(other) = parsed.value("checksum").filter(|it| !it.eq_ignore_ascii_case(&checksum))
+    else {
+        return Ok(checksum);
+    };
+    let message = format!(
+        "refused, nothing was written: this restore has the checksum {checksum}, not {other}. The controllers would have different \
+         metadata. Compare the backup, the voters, --cluster-id, --offset, --attempt, --broker-dir, --stale-brokers and the passwords \
+         of --add-scram"
+    );
+    Err(Failure { message, exit_code: 3 })
 }
 
 fn voter_ids(voters: &InitialVoters, config: &StorageConfig) -> Vec<NodeId> {

@@ -73,6 +73,18 @@ fn restore_does_not_lock_the_controllers_out() {
     let mistyped = ["--add-scram", "SCRAM-SHA-256=[name=second,password=nwe]"];
     says(restore(&nodes[1], &[mistyped, checksum].concat()), 3, "would have different metadata");
 
+    says(
+        restore(&nodes[1], &[add, checksum, ["--cluster-id", "other"]].concat()),
+        3,
+        "would have different metadata",
+    );
+    let third = controller(
+        2,
+        "second",
+        "controller.quorum.voters=1@127.0.0.1:1,2@127.0.0.1:2,3@127.0.0.1:3",
+    );
+    says(restore(&third, &[add, checksum].concat()), 3, "would have different metadata");
+
     let snapshots = nodes.each_ref().map(|node| {
         says(restore(node, &[add, checksum].concat()), 0, "restored into");
         let files = fs::read_dir(node.dir().join("__cluster_metadata-0")).unwrap();

@@ -92,10 +92,10 @@ impl Corrections {
     }
 
     /// Four hexadecimal digits that almost certainly differ if two restores write different metadata. Unlike the snapshot's `id`,
-    /// they depend on the passwords. So only the administrator may see them.
-    pub fn checksum(&self, id: OffsetAndEpoch) -> String {
+    /// they depend on the passwords. So only the administrator may see them. `quorum` describes the cluster id and the voters.
+    pub fn checksum(&self, id: OffsetAndEpoch, quorum: &str) -> String {
         let keys = self.credentials.iter().map(|it| it.stored_key.iter().fold(0, mix));
-        let of_id = id.to_string().as_bytes().iter().fold(0, mix);
+        let of_id = format!("{id} {quorum}").as_bytes().iter().fold(0, mix);
         format!("{:04x}", keys.fold(of_id, u64::wrapping_add) & 0xffff)
     }
 }
