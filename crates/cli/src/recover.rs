@@ -74,8 +74,8 @@ pub fn command() -> Command {
 pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     let request = request(parsed)?;
     let file = parsed.value("config").map(Path::new);
-    let config =
-        file.and_then(|it| StorageConfig::from_properties(&read_properties(it).ok()?).ok());
+    let properties = file.map(read_properties).transpose()?;
+    let config = properties.and_then(|it| StorageConfig::from_properties(&it).ok());
     check_listener(&request, config.as_ref())?;
     let plan = plan(&request)?;
     crate::combined::check_recovery(&request, &plan)?;

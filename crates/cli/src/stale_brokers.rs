@@ -35,6 +35,20 @@ pub fn check(ids: &[NodeId], image: &Image) -> Result<(), Failure> {
     Err(Failure::usage(format!("--stale-brokers: the metadata has no broker {id}, only {known:?}")))
 }
 
+/// Advice for a cluster with eligible leader replicas, whose brokers are all fenced.
+pub const KEEP_MIN_ISR: &str = "change min.insync.replicas only after the partitions have leaders: an earlier change keeps them offline";
+
+/// Completes "a partition has no leader until", after all brokers were fenced.
+pub fn awaited(image: &Image) -> &'static str {
+    match image.features.elr_enabled() {
+        true => {
+            "an in-sync replica is back that had shut down cleanly, or until all of them are back. With \
+                 min.insync.replicas=1, it waits for the broker that led it last"
+        }
+        false => "the broker that led it last is back",
+    }
+}
+
 /// A line about the partitions that still depend on a stale broker. Empty if there are none.
 pub fn without_copy(partitions: &[String]) -> String {
     if partitions.is_empty() {

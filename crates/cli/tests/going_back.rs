@@ -250,4 +250,12 @@ fn recovery_without_a_file_warns_of_unclean_elections() {
     let answer = quorate(&["recover", &node.dir().display().to_string(), "--ignore-majority"]);
     answer.assert_out(0, "allow unclean elections");
     answer.assert_out(0, "Add --config to check that");
+    let mistyped = quorate(&[
+        "recover",
+        &node.dir().display().to_string(),
+        "--no-probe",
+        "--config",
+        "absent.properties",
+    ]);
+    assert!(mistyped.exit_code != 0 && mistyped.err.contains("absent.properties"), "{mistyped:?}");
 }

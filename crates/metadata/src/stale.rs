@@ -46,7 +46,9 @@ impl PartitionState {
         if min_isr < 2 {
             complete = vec![best];
         }
-        (self.isr, self.elr, self.last_known_elr) = (Vec::new(), complete, vec![best]);
+        // A last leader that has crashed is not eligible. But it leads if all eligible replicas have crashed too, or are empty.
+        let last_leader = last_leader.filter(|it| self.replicas.contains(it)).unwrap_or(best);
+        (self.isr, self.elr, self.last_known_elr) = (Vec::new(), complete, vec![last_leader]);
     }
 }
 
@@ -56,5 +58,23 @@ impl Image {
         let is_known =
             |id| self.cluster.broker(id).is_some() || self.topics.on_broker(id).next().is_some();
         ids.iter().copied().find(|id| !is_known(*id))
+    }
+}
+
+#[cfg(test)]
+#[test]
+fn fencing_keeps_a_last_leader_that_has_crashed() {
+    let [last, eligible] = [11, 12].map(NodeId);
+    let offline = PartitionState {
+        replicas: vec![last, eligible],
+        elr: vec![eligible],
+        last_known_elr: vec![last],
+        ..Default::default()
+    };
+    for stale in [vec![], vec![eligible]] {
+        let mut state = offline.clone();
+        state.remove_stale(&stale);
+        state.fence_all(Some(2));
+        assert_eq!(state, offline, "{stale:?}");
     }
 }

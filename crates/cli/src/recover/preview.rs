@@ -169,10 +169,14 @@ fn write_kept(out: &mut String, plan: &Plan) -> std::fmt::Result {
 fn write_stale(out: &mut String, plan: &Plan) -> std::fmt::Result {
     let stale = &plan.stale_brokers;
     let Some(kept) = &plan.source().inspection.log.image else { return Ok(()) };
+    let awaited = crate::stale_brokers::awaited(&kept.image);
     writeln!(
         out,
-        "  all brokers are fenced. Each partition waits for its last leader in the kept log, or for an eligible replica"
+        "  all brokers are fenced. Without unclean elections, a partition has no leader until {awaited}"
     )?;
+    if kept.image.features.elr_enabled() {
+        writeln!(out, "  {}", crate::stale_brokers::KEEP_MIN_ISR)?;
+    }
     if stale.is_empty() {
         return writeln!(
             out,

@@ -31,13 +31,7 @@ pub fn text(restored: &RestoreResult) -> String {
     out += "STOP ALL BROKERS before the restored quorum starts: one that runs on would delete the data of \
             topics that it no longer finds.\n\nwhat brokers and clients will notice\n";
     out += &changes(it);
-    let waits_for = match restored.image.features.elr_enabled() {
-        true => {
-            "an in-sync replica is back that had shut down cleanly, or until all of them are back. With \
-                 min.insync.replicas=1, it waits for the broker that led it last"
-        }
-        false => "the broker that led it last is back",
-    };
+    let waits_for = crate::stale_brokers::awaited(&restored.image);
     out += &format!(
         "* brokers {:?} are registered and fenced: each registers with a new epoch when it starts, and is \
          unfenced\n\
@@ -52,7 +46,7 @@ pub fn text(restored: &RestoreResult) -> String {
         it.brokers
     );
     if restored.image.features.elr_enabled() {
-        out += "* change min.insync.replicas only after the partitions have leaders: an earlier change keeps them offline\n";
+        out += &format!("* {}\n", crate::stale_brokers::KEEP_MIN_ISR);
     }
     out + &warnings(it)
 }
