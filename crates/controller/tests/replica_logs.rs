@@ -208,6 +208,25 @@ fn lost_disk_of_the_last_in_sync_removes_no_replica() {
     });
 }
 
+#[test]
+fn lost_replica_stays_lost_when_its_report_completes_a_move() {
+    walk(30, |cluster, before| {
+        let now = partition(&cluster.desk, 0);
+        if now == before || !Reassignment::is_overdue(now) {
+            return false;
+        }
+        let stay = now
+            .replicas()
+            .iter()
+            .filter(|it| !now.isr().contains(it) && !now.removing().contains(it));
+        let Some(lagging) = stay.copied().next() else { return false };
+        let mut next = cluster.copy();
+        next.lose_replica(lagging);
+        assert_eq!(partition(&next.desk, 0).directory_on(lagging), Some(Uuid::DIR_LOST), "{now:?}");
+        true
+    });
+}
+
 fn explained(desk: &Desk) -> Explanation {
     let mut history = PartitionHistory::new(Scope::Incomplete);
     history.begin(desk.image.clone(), LogPosition { offset: 0, epoch: 0, time_ms: 0 });

@@ -60,8 +60,15 @@ pub fn assign_replicas_to_dirs(
         }));
     }
     push_all(draft, changes);
-    let offline = offline.into_iter().collect();
-    push_all(draft, broker_changes::leave_isr(&view, broker, offline));
+    let is_overdue = |(topic, index): &(Uuid, i32)| {
+        image.topics.partition(*topic, *index).is_some_and(Reassignment::is_overdue)
+    };
+    let (overdue, others) = offline.into_iter().partition(is_overdue);
+    push_all(draft, broker_changes::leave_isr(&view, broker, others));
+    // A change that completes a reassignment lists all directories, so it must know the new one.
+    let image = draft.image().clone();
+    let view = ClusterView::new(&image, env.config).without(&leaving);
+    push_all(draft, broker_changes::leave_isr(&view, broker, overdue));
     AssignReplicasToDirsResponse { directories, ..Default::default() }
 }
 
