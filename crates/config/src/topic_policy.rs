@@ -150,15 +150,9 @@ impl TopicPolicy {
             && !self.except.contains(&principal.to_string())
     }
 
-    /// Fails if it could take too long to check names with this many bytes in total. One valid name never does.
-    pub fn check_name_bytes(&self, bytes: usize) -> Result<(), String> {
-        match self.name.as_ref().filter(|it| bytes > it.bytes_max) {
-            None => Ok(()),
-            Some(NamePattern { bytes_max, .. }) => Err(format!(
-                "The names in this request have {bytes} bytes, but only {bytes_max} can be compared with {PREFIX}name at once. Send \
-                 several requests."
-            )),
-        }
+    /// How many bytes of names one request may have checked, so that it does not take too long. One valid name always fits.
+    pub fn name_bytes_max(&self) -> usize {
+        self.name.as_ref().map_or(usize::MAX, |it| it.bytes_max)
     }
 
     /// Checks the name and the replication factor of a new topic.

@@ -86,7 +86,8 @@ pub(crate) fn decide(
         }
 
         R::CreateTopics(it) => {
-            let mut limit = mutation_quotas.limit(rates, context, 6, now);
+            let mut limit =
+                mutation_quotas.limit(rates, context, topics::FIRST_VERSION_WITH_THROTTLING, now);
             topics::create_topics_within(env, draft, context, it, &mut limit).into()
         }
         R::DeleteTopics(it) => {

@@ -155,7 +155,10 @@ fn large_pattern_limits_the_names_of_a_request() {
             CreateTopicsRequest { topics: (0..count).map(topic).collect(), ..Default::default() };
         let (response, _) =
             desk.decide(|env, draft, context| create_topics(env, draft, context, &request));
-        response.topics[0].error_message.as_ref().is_some_and(|it| it.contains("several requests"))
+        let is_deferred =
+            |at: usize| name(response.topics[at].error_code) == "THROTTLING_QUOTA_EXCEEDED";
+        assert!(!is_deferred(0), "each request makes progress");
+        is_deferred(count - 1)
     };
     let large = "([a-z0-9-]{1,64}[.]?){1,4}";
     assert!(is_too_much(large, 2_000));

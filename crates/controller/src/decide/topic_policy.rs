@@ -2,6 +2,7 @@
 
 use crate::decide::effective_configs::inherited;
 use crate::decide::refusal::ApiError;
+use crate::decide::topics::FIRST_VERSION_WITH_THROTTLING;
 use crate::{Env, RequestContext};
 use quorate_config::TopicPolicy;
 use quorate_metadata::{Image, Str};
@@ -21,15 +22,25 @@ pub(super) fn check_policy(
     check(policy).map_err(|why| ApiError::new(ErrorCode::PolicyViolation, why))
 }
 
-/// Refuses a request whose new names would keep the controller busy for too long.
-pub(super) fn check_work<'a>(
+/// Takes a new name from what is `left` of [`TopicPolicy::name_bytes_max`]. Kafka's clients send the refused topics again by
+/// themselves, if they know that error.
+pub(super) fn charge_name(
     env: &Env<'_>,
     context: &RequestContext,
-    topics: impl Iterator<Item = &'a str>,
+    topic: &str,
+    left: &mut usize,
 ) -> Result<(), ApiError> {
-    let policy = &env.config.settings.topic_policy;
-    let bytes = topics.filter(|it| policy.applies(it, &context.principal)).map(str::len).sum();
-    policy.check_name_bytes(bytes).map_err(|why| ApiError::new(ErrorCode::PolicyViolation, why))
+    if !env.config.settings.topic_policy.applies(topic, &context.principal) {
+        return Ok(());
+    }
+    *left = left.checked_sub(topic.len()).ok_or_else(|| {
+        let error = match context.api_version {
+            FIRST_VERSION_WITH_THROTTLING.. => ErrorCode::ThrottlingQuotaExceeded,
+            _ => ErrorCode::PolicyViolation,
+        };
+        ApiError::new(error, "This request has more names than quorate.topic.policy.name can check at once. Send this topic again.")
+    })?;
+    Ok(())
 }
 
 /// Checks a configuration. Without a value of its own, the topic inherits one.

@@ -4,7 +4,7 @@ use crate::decide::configs;
 use crate::decide::effective_configs::effective_new_topic_configs;
 use crate::decide::names::without_duplicates;
 use crate::decide::refusal::{ApiError, code_and_text};
-use crate::decide::topic_policy::{check_config, check_policy, check_work};
+use crate::decide::topic_policy::{charge_name, check_config, check_policy};
 use crate::mutation_quota::MutationLimit;
 use crate::new_partitions::{self, MAX_PARTITIONS_PER_REQUEST, MAX_REPLICAS_PER_REQUEST};
 use crate::placement;
@@ -27,14 +27,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// First version of DeleteTopics that knows the error TOPIC_DELETION_DISABLED.
 const FIRST_VERSION_WITH_DELETION_DISABLED: i16 = 3;
+/// First version of CreateTopics that knows the error THROTTLING_QUOTA_EXCEEDED.
+pub(crate) const FIRST_VERSION_WITH_THROTTLING: i16 = 6;
 
 /// Creates topics, each completely or not at all.
 ///
-/// Errors: POLICY_VIOLATION for more than 10,000 partitions or records, 100,000 replicas, or 4 MiB of settings in one request,
-/// or for more names than the rule for names can check. For a topic, in this order:
+/// Errors: POLICY_VIOLATION for more than 10,000 partitions or records, 100,000 replicas, or 4 MiB of settings in one request.
+/// For a topic, in this order:
 /// INVALID_REQUEST (named twice, or the metadata log's name), TOPIC_AUTHORIZATION_FAILED, TOPIC_ALREADY_EXISTS,
 /// INVALID_TOPIC_EXCEPTION, INVALID_CONFIG, and for its partitions INVALID_REQUEST, INVALID_REPLICA_ASSIGNMENT,
 /// INVALID_REPLICATION_FACTOR, INVALID_PARTITIONS, and POLICY_VIOLATION if a rule of this cluster forbids the topic.
+/// THROTTLING_QUOTA_EXCEEDED for the topics whose names the rule had no time for.
 pub fn create_topics(
     env: &mut Env<'_>,
     draft: &mut Draft,
@@ -77,20 +80,19 @@ pub fn create_topics_within(
         let why = "The configurations in this request have more than 4 MiB in total. Send several requests.";
         return refuse_all(request, &ApiError::new(ErrorCode::PolicyViolation, why));
     }
-    if let Err(refusal) = check_work(env, context, wanted.iter().map(|it| it.name.as_str())) {
-        return refuse_all(request, &refusal);
-    }
 
     let before = draft.checkpoint();
     let limit = draft.len() + MAX_RECORDS_PER_USER_OP;
     let existing = draft.image().clone();
     let mut results = Vec::with_capacity(request.topics.len());
     let (mut inherited, mut refused_records) = (None, 0);
+    let mut name_bytes = env.config.settings.topic_policy.name_bytes_max();
     for topic in &wanted {
         // After a savepoint, the next change copies parts of the image. Without settings, a refused topic pushes nothing.
         let before_topic = (!topic.configs.is_empty()).then(|| draft.checkpoint());
         let pushed = draft.len();
         let created = check_name(&existing, &topic.name)
+            .and_then(|()| charge_name(env, context, &topic.name, &mut name_bytes))
             .and_then(|()| create(env, draft, context, topic, mutations, &mut inherited));
         if created.is_err() {
             refused_records += draft.len() - pushed;
