@@ -3,7 +3,8 @@
 //! First come events of the process itself, then requests that keep the cluster running (from controllers and
 //! brokers), then all other requests. Clients take turns, so a client with many requests delays only itself. After
 //! [`OTHERS_AT_MOST`] other inputs one client request is handled, so that clients are slow under load, but not shut
-//! out.
+//! out. But the other inputs first get as much time as the last client request took. A voter's fetch takes turns with those of
+//! all brokers, and must not wait for a slow client request after every few of them.
 
 use super::queue::{Input, Queued};
 use quorate_base::Time;
@@ -12,8 +13,9 @@ use quorate_node::{Event, RequestId};
 use quorate_protocol::ControllerRequest;
 use std::collections::{HashMap, VecDeque};
 use std::net::IpAddr;
+use std::time::Instant;
 
-/// Maximum number of other inputs in a row while client requests wait.
+/// Maximum number of other inputs in a row while client requests wait, unless the last of those was slow.
 const OTHERS_AT_MOST: usize = 16;
 /// Larger requests go to the clients' lane, whoever sends them. Quorum requests are small.
 const QUORUM_REQUEST_BYTES_MAX: usize = 64 * 1024;
@@ -116,6 +118,10 @@ pub(super) struct Lanes {
     clients: Turns,
     /// Other inputs handled since the last client request.
     others: usize,
+    /// When the last input was taken, if it was a client request.
+    client_since: Option<Instant>,
+    /// Until then, no client request goes before other inputs.
+    others_until: Option<Instant>,
 }
 
 impl Lanes {
@@ -148,9 +154,14 @@ impl Lanes {
         }
     }
 
-    pub(super) fn take(&mut self) -> Option<Queued> {
+    /// The next input. The previous one has been handled by `now`.
+    pub(super) fn take(&mut self, now: Instant) -> Option<Queued> {
+        if let Some(since) = self.client_since.take() {
+            self.others_until = Some(now + now.saturating_duration_since(since));
+        }
         if self.others >= OTHERS_AT_MOST
-            && let Some(queued) = self.take_of_clients()
+            && self.others_until.is_none_or(|until| now >= until)
+            && let Some(queued) = self.take_of_clients(now)
         {
             return Some(queued);
         }
@@ -158,7 +169,7 @@ impl Lanes {
             self.others += 1;
             return Some(queued);
         }
-        self.take_of_clients()
+        self.take_of_clients(now)
     }
 
     /// The arrival time of the oldest heartbeat in the quorum's lane.
@@ -172,9 +183,9 @@ impl Lanes {
         self.quorum.by_client.values().flatten().filter_map(arrived).min()
     }
 
-    fn take_of_clients(&mut self) -> Option<Queued> {
+    fn take_of_clients(&mut self, now: Instant) -> Option<Queued> {
         self.others = 0;
-        self.clients.take()
+        self.clients.take().inspect(|_| self.client_since = Some(now))
     }
 }
 
@@ -261,6 +272,25 @@ mod tests {
         all_ask(&queue, "alice", look(), 1).await;
         let before = (0..).take_while(|_| next(&inbox).expect("one waits").1 == ApiKey::Vote);
         assert_eq!(before.count(), super::OTHERS_AT_MOST);
+    }
+
+    #[tokio::test]
+    async fn quorum_gets_as_much_time_as_a_slow_client() {
+        let (queue, inbox) = core_queue();
+        let begin = std::time::Instant::now();
+        let is_vote = |ms| match inbox
+            .take_at(begin + std::time::Duration::from_millis(ms))
+            .expect("one waits")
+            .input
+        {
+            Input::Request(it) => it.request.api_key() == ApiKey::Vote,
+            _ => panic!("not a request"),
+        };
+        all_ask(&queue, "alice", look(), 2).await;
+        assert!(!is_vote(0));
+        all_ask(&queue, "broker", vote(), 1000).await;
+        // The client's request has taken 40 ms, and each of these takes one.
+        assert_eq!((40..).take_while(|ms| is_vote(*ms)).count(), 40);
     }
 
     #[tokio::test]

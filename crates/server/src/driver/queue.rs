@@ -235,7 +235,11 @@ impl Drop for FailIfPanicking {
 impl CoreInbox {
     /// Returns the next input, if there is one.
     pub fn take(&self) -> Option<Queued> {
-        self.sorted().take()
+        self.take_at(Instant::now())
+    }
+
+    pub(super) fn take_at(&self, now: Instant) -> Option<Queued> {
+        self.sorted().take(now)
     }
 
     /// The arrival time of the oldest waiting heartbeat of a broker.
