@@ -1,14 +1,17 @@
 //! The order in which the core thread handles its inputs.
 //!
-//! First come events of the process itself, then requests that keep the cluster running (from controllers and
-//! brokers), then all other requests. Clients take turns, so a client with many requests delays only itself. After
-//! [`OTHERS_AT_MOST`] other inputs one client request is handled, so that clients are slow under load, but not shut
-//! out. But the other inputs first get as much time as the last client request took. A voter's fetch takes turns with those of
-//! all brokers, and must not wait for a slow client request after every few of them.
+//! First come events of the process itself, then raft's requests, then the other requests that keep the cluster running
+//! (heartbeats and reports of brokers), then all other requests. Within a lane, clients take turns, so a client with many
+//! requests delays only itself.
+//!
+//! A later lane is slow under load, but not shut out: see [`Share`]. It shares by time, because a voter's fetch takes turns with
+//! those of all brokers. It must not wait for a slow request after each of them.
 
 use super::queue::{Input, Queued};
 use quorate_base::Time;
-use quorate_controller::{Operation, Principal, RequestContext, cluster_operation};
+use quorate_controller::{
+    Handler, Operation, Principal, RequestContext, cluster_operation, handler,
+};
 use quorate_node::{Event, RequestId};
 use quorate_protocol::ControllerRequest;
 use std::collections::{HashMap, VecDeque};
@@ -110,18 +113,48 @@ impl Turns {
     }
 }
 
+/// A lane whose requests may be slow. It goes before earlier lanes once those have had some inputs, and as much time as its own
+/// last request took.
+#[derive(Default)]
+struct Share {
+    waiting: Turns,
+    /// Inputs of earlier lanes since its last request.
+    others: usize,
+    /// When its last request was taken, while that is handled.
+    since: Option<Instant>,
+    /// The end of the time that the earlier lanes get.
+    others_until: Option<Instant>,
+}
+
+impl Share {
+    /// The previous input has been handled.
+    fn note_done(&mut self, now: Instant) {
+        if let Some(since) = self.since.take() {
+            self.others_until = Some(now + now.saturating_duration_since(since));
+        }
+    }
+
+    /// The next request, if the earlier lanes have had their time and this many inputs.
+    fn take_after(&mut self, others: usize, now: Instant) -> Option<Queued> {
+        let is_due = self.others >= others && self.others_until.is_none_or(|until| now >= until);
+        is_due.then(|| self.take(now))?
+    }
+
+    fn take(&mut self, now: Instant) -> Option<Queued> {
+        self.others = 0;
+        self.waiting.take().inspect(|_| self.since = Some(now))
+    }
+}
+
 /// All waiting inputs, in their lanes.
 #[derive(Default)]
 pub(super) struct Lanes {
     own: VecDeque<Queued>,
-    quorum: Turns,
-    clients: Turns,
-    /// Other inputs handled since the last client request.
-    others: usize,
-    /// When the last input was taken, if it was a client request.
-    client_since: Option<Instant>,
-    /// Until then, no client request goes before other inputs.
-    others_until: Option<Instant>,
+    /// The part of [`Lane::Quorum`] that raft handles. These requests are fast.
+    raft: Turns,
+    /// The other part. One report of a broker may change thousands of partitions.
+    brokers: Share,
+    clients: Share,
 }
 
 impl Lanes {
@@ -129,11 +162,11 @@ impl Lanes {
         match &queued.input {
             Input::Request(request) => {
                 // Controllers and brokers may share a principal, but not an address.
-                let (lane, client) = match request.lane {
-                    Lane::Quorum => {
-                        (&mut self.quorum, Client::Address(request.context.client_address))
-                    }
-                    Lane::Clients => (&mut self.clients, Client::of(&request.context)),
+                let address = Client::Address(request.context.client_address);
+                let (lane, client) = match (request.lane, handler(&request.request)) {
+                    (Lane::Quorum, Handler::Raft) => (&mut self.raft, address),
+                    (Lane::Quorum, _) => (&mut self.brokers.waiting, address),
+                    (Lane::Clients, _) => (&mut self.clients.waiting, Client::of(&request.context)),
                 };
                 lane.put(client, queued);
             }
@@ -142,7 +175,9 @@ impl Lanes {
                 // client that has left.
                 let is_done = match **event {
                     Event::Cancelled { token } | Event::Withdrawn { token } => {
-                        self.quorum.cancel(token) || self.clients.cancel(token)
+                        self.raft.cancel(token)
+                            || self.brokers.waiting.cancel(token)
+                            || self.clients.waiting.cancel(token)
                     }
                     _ => false,
                 };
@@ -156,20 +191,20 @@ impl Lanes {
 
     /// The next input. The previous one has been handled by `now`.
     pub(super) fn take(&mut self, now: Instant) -> Option<Queued> {
-        if let Some(since) = self.client_since.take() {
-            self.others_until = Some(now + now.saturating_duration_since(since));
-        }
-        if self.others >= OTHERS_AT_MOST
-            && self.others_until.is_none_or(|until| now >= until)
-            && let Some(queued) = self.take_of_clients(now)
-        {
+        self.brokers.note_done(now);
+        self.clients.note_done(now);
+        if let Some(queued) = self.clients.take_after(OTHERS_AT_MOST, now) {
             return Some(queued);
         }
-        if let Some(queued) = self.own.pop_front().or_else(|| self.quorum.take()) {
-            self.others += 1;
+        let other = self.own.pop_front().or_else(|| self.take_of_quorum(now));
+        other.inspect(|_| self.clients.others += 1).or_else(|| self.clients.take(now))
+    }
+
+    fn take_of_quorum(&mut self, now: Instant) -> Option<Queued> {
+        if let Some(queued) = self.brokers.take_after(1, now) {
             return Some(queued);
         }
-        self.take_of_clients(now)
+        self.raft.take().inspect(|_| self.brokers.others += 1).or_else(|| self.brokers.take(now))
     }
 
     /// The arrival time of the oldest heartbeat in the quorum's lane.
@@ -180,12 +215,7 @@ impl Lanes {
             }
             _ => None,
         };
-        self.quorum.by_client.values().flatten().filter_map(arrived).min()
-    }
-
-    fn take_of_clients(&mut self, now: Instant) -> Option<Queued> {
-        self.others = 0;
-        self.clients.take().inspect(|_| self.client_since = Some(now))
+        self.brokers.waiting.by_client.values().flatten().filter_map(arrived).min()
     }
 }
 
@@ -291,6 +321,27 @@ mod tests {
         all_ask(&queue, "broker", vote(), 1000).await;
         // The client's request has taken 40 ms, and each of these takes one.
         assert_eq!((40..).take_while(|ms| is_vote(*ms)).count(), 40);
+    }
+
+    #[tokio::test]
+    async fn voter_does_not_wait_for_a_report_of_each_broker() {
+        let (queue, inbox) = core_queue();
+        let report = || quorate_protocol::messages::AlterPartitionRequest::default().into();
+        let mut answers = Vec::new();
+        for (host, request) in (0..200).map(|host| (host, report())).chain([(200, vote())]) {
+            let context = RequestContext {
+                client_address: [10, 0, 0, host].into(),
+                ..RequestContext::internal(1)
+            };
+            answers.push(queue.request(context, request, 100, Vec::new()).await);
+        }
+        assert_eq!(next(&inbox).expect("all wait").1, ApiKey::Vote);
+        all_ask(&queue, "controller", vote(), 100).await;
+        assert_eq!(
+            next(&inbox).expect("all wait").1,
+            ApiKey::AlterPartition,
+            "brokers are not shut out"
+        );
     }
 
     #[tokio::test]
