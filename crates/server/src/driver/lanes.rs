@@ -1,11 +1,13 @@
 //! The order in which the core thread handles its inputs.
 //!
-//! First come events of the process itself, then raft's requests, then the other requests that keep the cluster running
-//! (heartbeats and reports of brokers), then all other requests. Within a lane, clients take turns, so a client with many
-//! requests delays only itself.
+//! First come events of the process itself, then the requests of each [`Lane`]. Within a lane, clients take turns, so a client with
+//! many requests delays only itself.
 //!
 //! A later lane is slow under load, but not shut out: see [`Share`]. It shares by time, because a voter's fetch takes turns with
 //! those of all brokers. It must not wait for a slow request after each of them.
+
+#[cfg(test)]
+mod search;
 
 use super::queue::{Input, Queued};
 use quorate_base::Time;
@@ -16,7 +18,7 @@ use quorate_node::{Event, RequestId};
 use quorate_protocol::ControllerRequest;
 use std::collections::{HashMap, VecDeque};
 use std::net::IpAddr;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// Maximum number of other inputs in a row while client requests wait, unless the last of those was slow.
 const OTHERS_AT_MOST: usize = 16;
@@ -28,7 +30,7 @@ const QUORUM_REQUEST_BYTES_MAX: usize = 64 * 1024;
 pub enum Client {
     /// An authenticated principal, from any address.
     Principal(String),
-    /// An address. Used for unauthenticated clients, and for all clients in the quorum lane.
+    /// An address. Used for unauthenticated clients, and for all outside [`Lane::Clients`].
     Address(IpAddr),
 }
 
@@ -47,23 +49,33 @@ impl Client {
     }
 }
 
-/// The queue for a request.
+/// The queue for a request, from the most urgent to the least.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Lane {
-    /// Elections, replication, heartbeats, and other requests that controllers and brokers send on their own.
-    Quorum,
+    /// Elections and replication. These requests are fast.
+    Raft,
+    /// A broker gives up a heartbeat that waits for long, and may then be fenced.
+    Heartbeats,
+    /// What else brokers and controllers send on their own. One report may change thousands of partitions.
+    Reports,
     /// Everything else.
     Clients,
 }
 
 impl Lane {
-    /// Requests in the quorum lane need CLUSTER_ACTION. Without it they are refused after a quick check, so a flood
+    pub(super) const ALL: [Lane; 4] = [Lane::Raft, Lane::Heartbeats, Lane::Reports, Lane::Clients];
+
+    /// Requests in the first three lanes need CLUSTER_ACTION. Without it they are refused after a quick check, so a flood
     /// of them costs little.
     pub(super) fn of(request: &ControllerRequest, body_bytes: usize) -> Lane {
         let is_routine = cluster_operation(request) == Some(Operation::ClusterAction);
-        match is_routine && body_bytes <= QUORUM_REQUEST_BYTES_MAX {
-            true => Lane::Quorum,
-            false => Lane::Clients,
+        if !is_routine || body_bytes > QUORUM_REQUEST_BYTES_MAX {
+            return Lane::Clients;
+        }
+        match (handler(request), request) {
+            (Handler::Raft, _) => Lane::Raft,
+            (_, ControllerRequest::BrokerHeartbeat(_)) => Lane::Heartbeats,
+            _ => Lane::Reports,
         }
     }
 }
@@ -113,71 +125,43 @@ impl Turns {
     }
 }
 
-/// A lane whose requests may be slow. It goes before earlier lanes once those have had some inputs, and as much time as its own
-/// last request took.
+/// The state of a lane. It goes before earlier lanes once those have had some inputs, and as much time as its own last request
+/// took. The time of later lanes does not count: otherwise two slow lanes could take turns and leave none for raft.
 #[derive(Default)]
 struct Share {
     waiting: Turns,
-    /// Inputs of earlier lanes since its last request.
+    /// Inputs of earlier lanes for which its next request has waited.
     others: usize,
-    /// When its last request was taken, while that is handled.
-    since: Option<Instant>,
-    /// The end of the time that the earlier lanes get.
-    others_until: Option<Instant>,
-}
-
-impl Share {
-    /// The previous input has been handled.
-    fn note_done(&mut self, now: Instant) {
-        if let Some(since) = self.since.take() {
-            self.others_until = Some(now + now.saturating_duration_since(since));
-        }
-    }
-
-    /// The next request, if the earlier lanes have had their time and this many inputs.
-    fn take_after(&mut self, others: usize, now: Instant) -> Option<Queued> {
-        let is_due = self.others >= others && self.others_until.is_none_or(|until| now >= until);
-        is_due.then(|| self.take(now))?
-    }
-
-    fn take(&mut self, now: Instant) -> Option<Queued> {
-        self.others = 0;
-        self.waiting.take().inspect(|_| self.since = Some(now))
-    }
+    /// The time that the earlier lanes still get.
+    owed: Duration,
 }
 
 /// All waiting inputs, in their lanes.
 #[derive(Default)]
 pub(super) struct Lanes {
     own: VecDeque<Queued>,
-    /// The part of [`Lane::Quorum`] that raft handles. These requests are fast.
-    raft: Turns,
-    /// The other part. One report of a broker may change thousands of partitions.
-    brokers: Share,
-    clients: Share,
+    shares: [Share; Lane::ALL.len()],
+    /// The lane of the input that is being handled, and when it was taken. The process's own events count for raft.
+    current: Option<(Lane, Instant)>,
 }
 
 impl Lanes {
     pub(super) fn put(&mut self, queued: Queued) {
         match &queued.input {
             Input::Request(request) => {
-                // Controllers and brokers may share a principal, but not an address.
-                let address = Client::Address(request.context.client_address);
-                let (lane, client) = match (request.lane, handler(&request.request)) {
-                    (Lane::Quorum, Handler::Raft) => (&mut self.raft, address),
-                    (Lane::Quorum, _) => (&mut self.brokers.waiting, address),
-                    (Lane::Clients, _) => (&mut self.clients.waiting, Client::of(&request.context)),
+                let client = match request.lane {
+                    Lane::Clients => Client::of(&request.context),
+                    // Controllers and brokers may share a principal, but not an address.
+                    _ => Client::Address(request.context.client_address),
                 };
-                lane.put(client, queued);
+                self.shares[request.lane as usize].waiting.put(client, queued);
             }
             Input::Event(event) => {
                 // The cancellation must not overtake its request. Otherwise the core would decide the request for a
                 // client that has left.
                 let is_done = match **event {
                     Event::Cancelled { token } | Event::Withdrawn { token } => {
-                        self.raft.cancel(token)
-                            || self.brokers.waiting.cancel(token)
-                            || self.clients.waiting.cancel(token)
+                        self.shares.iter_mut().any(|it| it.waiting.cancel(token))
                     }
                     _ => false,
                 };
@@ -191,31 +175,47 @@ impl Lanes {
 
     /// The next input. The previous one has been handled by `now`.
     pub(super) fn take(&mut self, now: Instant) -> Option<Queued> {
-        self.brokers.note_done(now);
-        self.clients.note_done(now);
-        if let Some(queued) = self.clients.take_after(OTHERS_AT_MOST, now) {
-            return Some(queued);
+        if let Some((lane, since)) = self.current.take() {
+            self.count(lane, now.saturating_duration_since(since));
         }
-        let other = self.own.pop_front().or_else(|| self.take_of_quorum(now));
-        other.inspect(|_| self.clients.others += 1).or_else(|| self.clients.take(now))
+        let (lane, queued) = self
+            .take_after(Lane::Clients, OTHERS_AT_MOST)
+            .or_else(|| Some((Lane::Raft, self.own.pop_front()?)))
+            .or_else(|| self.take_after(Lane::Reports, 1))
+            .or_else(|| self.take_after(Lane::Heartbeats, 1))
+            .or_else(|| Lane::ALL.into_iter().find_map(|lane| self.take_from(lane)))?;
+        self.current = Some((lane, now));
+        Some(queued)
     }
 
-    fn take_of_quorum(&mut self, now: Instant) -> Option<Queued> {
-        if let Some(queued) = self.brokers.take_after(1, now) {
-            return Some(queued);
+    /// An input of this lane has been handled.
+    fn count(&mut self, lane: Lane, took: Duration) {
+        for later in &mut self.shares[lane as usize + 1..] {
+            later.owed = later.owed.saturating_sub(took);
+            later.others += usize::from(!later.waiting.next.is_empty());
         }
-        self.raft.take().inspect(|_| self.brokers.others += 1).or_else(|| self.brokers.take(now))
+        let share = &mut self.shares[lane as usize];
+        (share.others, share.owed) = (0, took);
     }
 
-    /// The arrival time of the oldest heartbeat in the quorum's lane.
+    /// The lane's next request, if the earlier lanes have had their time and this many inputs.
+    fn take_after(&mut self, lane: Lane, others: usize) -> Option<(Lane, Queued)> {
+        let share = &self.shares[lane as usize];
+        (share.others >= others && share.owed.is_zero()).then(|| self.take_from(lane))?
+    }
+
+    fn take_from(&mut self, lane: Lane) -> Option<(Lane, Queued)> {
+        Some((lane, self.shares[lane as usize].waiting.take()?))
+    }
+
+    /// The arrival time of the oldest request in [`Lane::Heartbeats`].
     pub(super) fn oldest_heartbeat(&self) -> Option<Time> {
         let arrived = |queued: &Queued| match &queued.input {
-            Input::Request(it) if matches!(it.request, ControllerRequest::BrokerHeartbeat(_)) => {
-                Some(it.context.received_at)
-            }
+            Input::Request(it) => Some(it.context.received_at),
             _ => None,
         };
-        self.brokers.waiting.by_client.values().flatten().filter_map(arrived).min()
+        let heartbeats = self.shares[Lane::Heartbeats as usize].waiting.by_client.values();
+        heartbeats.flatten().filter_map(arrived).min()
     }
 }
 

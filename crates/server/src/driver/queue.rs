@@ -124,8 +124,7 @@ pub struct CoreInbox {
 /// Limits how many requests can wait.
 #[derive(Clone)]
 struct Permits {
-    quorum: Arc<Semaphore>,
-    clients: Arc<Semaphore>,
+    lanes: [Arc<Semaphore>; Lane::ALL.len()],
     shares: Arc<Shares>,
 }
 
@@ -135,13 +134,14 @@ impl Permits {
         lane: Lane,
         context: &RequestContext,
     ) -> Result<Permit, CoreThreadStopped> {
-        let (lane, of_client) = match lane {
-            Lane::Quorum => (&self.quorum, None),
+        let of_client = match lane {
             // A client with too many requests first waits for its own permit. Meanwhile it takes no place from
             // others.
-            Lane::Clients => (&self.clients, self.shares.take(Client::of(context)).await),
+            Lane::Clients => self.shares.take(Client::of(context)).await,
+            _ => None,
         };
-        let of_lane = lane.clone().acquire_owned().await.map_err(|_| CoreThreadStopped)?;
+        let places = self.lanes[lane as usize].clone();
+        let of_lane = places.acquire_owned().await.map_err(|_| CoreThreadStopped)?;
         Ok(Permit { _of_client: of_client, _of_lane: of_lane })
     }
 }
@@ -151,13 +151,16 @@ impl Permits {
 pub struct WaitingRequests(Permits);
 
 impl WaitingRequests {
-    /// The limit for both lanes together.
-    pub const MAX: usize = 2 * QUEUED_REQUESTS_MAX;
+    /// The limit for all lanes together.
+    pub const MAX: usize = Lane::ALL.len() * QUEUED_REQUESTS_MAX;
 
     /// The current number.
     pub fn count(&self) -> usize {
-        let lanes = [&self.0.quorum, &self.0.clients];
-        lanes.map(|it| QUEUED_REQUESTS_MAX.saturating_sub(it.available_permits())).iter().sum()
+        self.0
+            .lanes
+            .iter()
+            .map(|it| QUEUED_REQUESTS_MAX.saturating_sub(it.available_permits()))
+            .sum()
     }
 }
 
@@ -168,9 +171,9 @@ pub struct CoreThreadStopped;
 /// Creates the queue.
 pub fn core_queue() -> (CoreQueue, CoreInbox) {
     let (sender, receiver) = channel();
-    let places = || Arc::new(Semaphore::new(QUEUED_REQUESTS_MAX));
+    let lanes = Lane::ALL.map(|_| Arc::new(Semaphore::new(QUEUED_REQUESTS_MAX)));
     let shares = Arc::new(Shares::new(OF_ONE_CLIENT_MAX));
-    let permits = Permits { quorum: places(), clients: places(), shares };
+    let permits = Permits { lanes, shares };
     let next_token = Arc::new(AtomicU64::new(1));
     let queue = CoreQueue { inputs: sender, permits, next_token };
     (queue, CoreInbox { inputs: receiver, lanes: RefCell::default() })
