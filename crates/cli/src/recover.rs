@@ -84,7 +84,8 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     if plan.may_lose.is_empty() {
         parsed.refuse(
             &["stale-brokers"],
-            "if nothing is lost: the log knows which brokers are in sync. For old copies of disks, or right after a recovery, add --ignore-majority",
+            "if nothing is lost: the log knows which brokers are in sync. For old copies of disks, add --ignore-majority. If you have just \
+             recovered without this option, first follow \"To go back\" in docs/guide/recover.md: the recovered log knows fewer in-sync replicas",
         )?;
     }
     let probed = ask(parsed, &plan, &request)?;
@@ -321,6 +322,7 @@ fn refusals(parsed: &Parsed, plan: &Plan, probed: &[ProbeResult]) -> Vec<String>
             _ => {}
         }
     }
+    out.extend(stale_disks(plan));
     for refusal in &plan.refusals {
         match refusal {
             Refusal::InUse { directory, holder } => out
@@ -385,6 +387,16 @@ fn refusals(parsed: &Parsed, plan: &Plan, probed: &[ProbeResult]) -> Vec<String>
         }
     }
     out
+}
+
+/// Refusals for the directories that show a stale broker. Those of voters cannot be left out, so they do not count.
+fn stale_disks(plan: &Plan) -> impl Iterator<Item = String> {
+    let kept = plan.source().inspection.log.image.as_ref().filter(|_| !plan.may_lose.is_empty());
+    let others = plan.candidates.iter().filter(|it| !it.is_voter && it.key != plan.target().key);
+    others.filter_map(move |it| {
+        let why = stale_brokers::unnamed(&it.inspection, &kept?.image, &plan.stale_brokers)?;
+        Some(format!("- {} {why}", it.directory.display()))
+    })
 }
 
 /// What an operator must know before following the advice to start the voters.

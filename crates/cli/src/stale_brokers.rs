@@ -6,6 +6,7 @@ use crate::shadow::arguments::election_rules;
 use clap::Arg;
 use quorate_base::NodeId;
 use quorate_controller::ControllerConfig;
+use quorate_inspect::{Inspection, StaleDisk};
 use quorate_metadata::Image;
 use std::collections::BTreeSet;
 
@@ -33,6 +34,16 @@ pub fn check(ids: &[NodeId], image: &Image) -> Result<(), Failure> {
     let Some(id) = image.unknown_broker(ids) else { return Ok(()) };
     let known: Vec<NodeId> = image.cluster.brokers().map(|it| it.id).collect();
     Err(Failure::usage(format!("--stale-brokers: the metadata has no broker {id}, only {known:?}")))
+}
+
+/// Why the broker of this directory should be among the `named` ones. Continues a sentence that begins with the directory.
+pub fn unnamed(directory: &Inspection, image: &Image, named: &[NodeId]) -> Option<String> {
+    let disk = StaleDisk::find(directory, image).filter(|it| !named.contains(&it.broker))?;
+    Some(format!(
+        "{disk}. That broker could lead, and the others would delete what it lacks. Add --stale-brokers {}. If the broker still \
+         has all its partitions, leave this directory out instead",
+        disk.broker
+    ))
 }
 
 /// Advice for a cluster with eligible leader replicas, whose brokers are all fenced.

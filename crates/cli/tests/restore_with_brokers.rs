@@ -107,3 +107,40 @@ fn backup_that_lacks_its_end_needs_a_brokers_log() {
     ])
     .assert_err(3, "the backup lacks the end of the log");
 }
+
+#[test]
+fn new_or_old_disk_of_a_broker_must_be_named_as_stale() {
+    let old = running::alone(&["broker.session.timeout.ms=600000"]);
+    let _first = old.broker(11, 1);
+    let path = |name: &str| old.node.dir().with_file_name(name).display().to_string();
+    let back_up =
+        |to: &str| quorate(&["backup", "-b", &old.address, "--once", "--to", to]).assert_out(0, "");
+    let disk = |name: &str, id: u128| {
+        let (dir, id) = (path(name), quorate_base::Uuid::from_u128(id));
+        fs::create_dir(&dir).unwrap();
+        let meta = format!("version=1\ncluster.id=cluster-A\nnode.id=12\ndirectory.id={id}\n");
+        fs::write(format!("{dir}/meta.properties"), meta).unwrap();
+        dir
+    };
+    let (copy, new, without_log) = (disk("copy", 1_012), disk("new", 7_000), disk("second", 1_012));
+    back_up(&path("early"));
+    fs::rename(path("early/__cluster_metadata-0"), path("copy/__cluster_metadata-0")).unwrap();
+    let _second = old.broker(12, 1);
+    old.create("t", &[12, 11]);
+    let from = path("backup");
+    back_up(&from);
+    let (voter, _) = old.stop();
+
+    let dir = voter.dir().display().to_string();
+    let recover =
+        |more: &[&str]| quorate(&[&["recover", "--ignore-majority", &dir], more].concat());
+    recover(&[&without_log]).assert_out(0, "This was a preview");
+    for (disk, why) in [(&new, "a new disk of broker 12"), (&copy, "an old copy of broker 12")] {
+        recover(&[disk]).assert_err(3, why);
+        recover(&[disk, "--stale-brokers", "12"]).assert_out(0, "[12] leave the in-sync replicas");
+    }
+    let restore = ["restore", "--from", &from, "--dry-run", "--broker-dir", &copy];
+    quorate(&restore).assert_err(3, "Add --stale-brokers 12");
+    quorate(&[&restore[..], &["--stale-brokers", "12"]].concat())
+        .assert_out(0, "nothing was written");
+}

@@ -5,6 +5,7 @@
 mod advice;
 mod auxiliary_files;
 mod behind_damage;
+mod broker_disk;
 mod brokers_copy;
 mod compare;
 mod copies;
@@ -23,6 +24,7 @@ mod vote;
 mod voters;
 
 pub use advice::Text;
+pub use broker_disk::StaleDisk;
 pub use brokers_copy::BrokersCopy;
 pub use compare::{CompareError, Difference, Source, differences, load_pair};
 pub use copies::{NotCompared, Relation, compare_logs, compare_with_quorum};

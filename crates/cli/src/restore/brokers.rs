@@ -3,6 +3,7 @@
 
 use crate::args::Parsed;
 use crate::failure::Failure;
+use crate::stale_brokers;
 use quorate_inspect::recover::was_recovered_since;
 use quorate_inspect::{
     ImageAt, InspectOptions, Inspection, LogState, Relation, compare_logs, inspect,
@@ -23,14 +24,16 @@ pub fn add_logs(
         return Ok(());
     }
     let backup = inspect(&InspectOptions::of(from)).log;
+    let refused = |dir: &str, why: String| Failure {
+        message: format!("refused, nothing was written: --broker-dir {dir} {why}"),
+        exit_code: 3,
+    };
+    let mut read = Vec::new();
     for dir in parsed.values("broker-dir") {
-        let found = inspect(&InspectOptions::of(dir));
+        let mut found = inspect(&InspectOptions::of(dir));
         let usable = metadata(&found, cluster_id)
             .and_then(|it| check_continues(&found.log, it, &backup, point).map(|()| it));
-        let ImageAt { image, at, .. } = usable.map_err(|why| Failure {
-            message: format!("refused, nothing was written: --broker-dir {dir} {why}"),
-            exit_code: 3,
-        })?;
+        let ImageAt { image, at, .. } = usable.map_err(|why| refused(dir, why))?;
         let unused = if *at < point.end_of_backup().1 {
             ": older than the backup, so it is not used"
         } else {
@@ -38,8 +41,15 @@ pub fn add_logs(
         };
         outln!("{dir} has the metadata up to {at}{unused}");
         point.add_brokers_log(image, *at, found.log.kraft_version);
+        // The images of hundreds of brokers may not fit into memory.
+        found.log.image = None;
+        read.push((dir, found));
     }
-    Ok(())
+    let named = stale_brokers::parse(parsed)?;
+    read.iter().try_for_each(|(dir, found)| {
+        stale_brokers::unnamed(found, point.newest().0, &named)
+            .map_or(Ok(()), |why| Err(refused(dir, why)))
+    })
 }
 
 /// The metadata at the end of a broker's log. An error continues a sentence that begins with the directory.
@@ -61,7 +71,7 @@ fn metadata<'a>(found: &'a Inspection, cluster_id: &str) -> Result<&'a ImageAt, 
     }
     found.log.image.as_ref().filter(|it| it.at.offset > 0).ok_or_else(|| {
         "does not exist, or has no metadata log. Name the broker's metadata.log.dir, or else the first of its log.dirs. A copy \
-         must keep the name __cluster_metadata-0".to_owned()
+         must keep the name __cluster_metadata-0. If the broker has a new disk, name it with --stale-brokers instead".to_owned()
     })
 }
 
