@@ -155,3 +155,14 @@ fn replacement_does_not_ask_the_wrongly_formatted_node() {
     ];
     quorate(&line).assert_err(3, "Stop the controller");
 }
+
+#[test]
+fn mistyped_cluster_id_marks_no_backup() {
+    let running = crate::support::running::alone(&[]);
+    let to = running.node.dir().with_file_name("backup").display().to_string();
+    let backup = |id| {
+        quorate(&["backup", "-b", &running.address, "--once", "--to", &to, "--cluster-id", id])
+    };
+    backup("cluster-a").assert_err(2, "belongs to cluster cluster-A");
+    backup("cluster-A").assert_out(0, "everything committed");
+}
