@@ -51,8 +51,10 @@ impl Client {
 
 /// The queue for a request, from the most urgent to the least.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Lane {
-    /// Elections and replication. These requests are fast.
+pub enum Lane {
+    /// Elections and replication among the voters, whose requests must not wait for a place behind thousands of others.
+    Voters,
+    /// All other requests for raft, such as the fetches of brokers. They are fast.
     Raft,
     /// A broker gives up a heartbeat that waits for long, and may then be fenced.
     Heartbeats,
@@ -63,11 +65,11 @@ pub(super) enum Lane {
 }
 
 impl Lane {
-    pub(super) const ALL: [Lane; 4] = [Lane::Raft, Lane::Heartbeats, Lane::Reports, Lane::Clients];
+    pub(super) const ALL: [Lane; 5] =
+        [Lane::Voters, Lane::Raft, Lane::Heartbeats, Lane::Reports, Lane::Clients];
 
-    /// Requests in the first three lanes need CLUSTER_ACTION. Without it they are refused after a quick check, so a flood
-    /// of them costs little.
-    pub(super) fn of(request: &ControllerRequest, body_bytes: usize) -> Lane {
+    /// The lane for a request of this size, if a broker has sent it.
+    pub fn of(request: &ControllerRequest, body_bytes: usize) -> Lane {
         let is_routine = cluster_operation(request) == Some(Operation::ClusterAction);
         if !is_routine || body_bytes > QUORUM_REQUEST_BYTES_MAX {
             return Lane::Clients;
@@ -141,7 +143,7 @@ struct Share {
 pub(super) struct Lanes {
     own: VecDeque<Queued>,
     shares: [Share; Lane::ALL.len()],
-    /// The lane of the input that is being handled, and when it was taken. The process's own events count for raft.
+    /// The lane of the input that is being handled, and when it was taken. The process's own events count for the first lane.
     current: Option<(Lane, Instant)>,
 }
 
@@ -180,9 +182,10 @@ impl Lanes {
         }
         let (lane, queued) = self
             .take_after(Lane::Clients, OTHERS_AT_MOST)
-            .or_else(|| Some((Lane::Raft, self.own.pop_front()?)))
+            .or_else(|| Some((Lane::Voters, self.own.pop_front()?)))
             .or_else(|| self.take_after(Lane::Reports, 1))
             .or_else(|| self.take_after(Lane::Heartbeats, 1))
+            .or_else(|| self.take_after(Lane::Raft, 1))
             .or_else(|| Lane::ALL.into_iter().find_map(|lane| self.take_from(lane)))?;
         self.current = Some((lane, now));
         Some(queued)
@@ -221,6 +224,7 @@ impl Lanes {
 
 #[cfg(test)]
 mod tests {
+    use super::Lane;
     use crate::driver::queue::{CoreInbox, CoreQueue, Input, OF_ONE_CLIENT_MAX, core_queue};
     use quorate_base::Time;
     use quorate_controller::{Principal, RequestContext};
@@ -239,7 +243,8 @@ mod tests {
             let context = RequestContext { principal, ..RequestContext::internal(1) };
             tokio::spawn(async move {
                 asked.fetch_add(1, Relaxed);
-                let answer = queue.request(context, request, 100, Vec::new()).await;
+                let lane = Lane::of(&request, 100);
+                let answer = queue.request(context, request, lane, Vec::new()).await;
                 let _ = answer.expect("the core is there").1.await;
             });
         }
@@ -333,7 +338,8 @@ mod tests {
                 client_address: [10, 0, 0, host].into(),
                 ..RequestContext::internal(1)
             };
-            answers.push(queue.request(context, request, 100, Vec::new()).await);
+            let lane = Lane::of(&request, 100);
+            answers.push(queue.request(context, request, lane, Vec::new()).await);
         }
         assert_eq!(next(&inbox).expect("all wait").1, ApiKey::Vote);
         all_ask(&queue, "controller", vote(), 100).await;
@@ -354,7 +360,8 @@ mod tests {
                 received_at: Time::from_millis(millis),
                 ..RequestContext::internal(1)
             };
-            answers.push(queue.request(context, request, 100, Vec::new()).await);
+            let lane = Lane::of(&request, 100);
+            answers.push(queue.request(context, request, lane, Vec::new()).await);
         }
         for expected in [Some(2), Some(2), Some(3), None] {
             assert_eq!(inbox.oldest_heartbeat(), expected.map(Time::from_millis));
@@ -365,7 +372,8 @@ mod tests {
     #[tokio::test]
     async fn a_request_that_was_given_up_is_never_decided() {
         let (queue, inbox) = core_queue();
-        let asked = queue.request(RequestContext::internal(1), look(), 100, Vec::new()).await;
+        let asked =
+            queue.request(RequestContext::internal(1), look(), Lane::Clients, Vec::new()).await;
         let (token, _answer) = asked.expect("the core is there");
         queue.tell(Event::Cancelled { token });
         assert!(inbox.take().is_none());

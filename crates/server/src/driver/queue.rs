@@ -180,16 +180,15 @@ pub fn core_queue() -> (CoreQueue, CoreInbox) {
 }
 
 impl CoreQueue {
-    /// Queues a request; waits while the queue is full. The receiver gets the response. `body_bytes` is the size of
-    /// the request as received, and `memory` its part of the budget for large requests.
+    /// Queues a request; waits while the queue is full. The receiver gets the response. `memory` is the request's
+    /// part of the budget for large requests.
     pub async fn request(
         &self,
         context: RequestContext,
         request: ControllerRequest,
-        body_bytes: usize,
+        lane: Lane,
         memory: Vec<FrameMemory>,
     ) -> Result<(RequestId, oneshot::Receiver<Reply>), CoreThreadStopped> {
-        let lane = Lane::of(&request, body_bytes);
         let permit = self.permits.take(lane, &context).await?;
         let token = self.next_token.fetch_add(1, Ordering::Relaxed);
         let (reply, answer) = oneshot::channel();

@@ -491,7 +491,8 @@ impl Connection {
         request: ControllerRequest,
         bytes: usize,
     ) -> Result<Reply, CloseReason> {
-        let asked = self.context.core.request(context, request, bytes, self.memory()).await;
+        let lane = self.context.members.lane(&request, &context, bytes);
+        let asked = self.context.core.request(context, request, lane, self.memory()).await;
         let (token, answer) = asked.map_err(|_| CloseReason::Stopping)?;
         let context = self.context.clone();
         let event = (!noted.is_change()).then_some(Event::Withdrawn { token });
@@ -528,7 +529,8 @@ impl Connection {
         if let Some(response) = read {
             return Ok(Reply::of(response));
         }
-        let asked = self.context.core.request(context, request, bytes, self.memory()).await;
+        let lane = self.context.members.lane(&request, &context, bytes);
+        let asked = self.context.core.request(context, request, lane, self.memory()).await;
         let (token, answer) = asked.map_err(|_| CloseReason::Stopping)?;
         let mut cancel =
             TellOnDrop { context: &self.context, event: Some(Event::Cancelled { token }) };

@@ -7,6 +7,7 @@
 use super::memory::{Holder, Trust};
 use super::resolver::Resolver;
 use crate::driver::core::PublishedImage;
+use crate::driver::lanes::Lane;
 use crate::driver::meter::CoreView;
 use quorate_base::NodeId;
 use quorate_config::address::network;
@@ -119,15 +120,38 @@ impl Members {
         let by_client_id = || self.claimed_voter(context.client_id.as_ref()?);
         let replica = named.and_then(|id| NodeId::known(id.0).or_else(by_client_id));
         let holder = self.holder(address, Some(principal));
-        let is_voter = replica.is_some_and(|id| {
-            self.voters.borrow().get(&id).is_some_and(|addresses| {
-                addresses.contains(&address) || self.acts_for_cluster(principal, address)
-            })
-        });
+        let is_voter = replica.is_some_and(|id| self.is_voter(id, principal, address));
         match is_voter {
             true => holder,
             false => Holder { trust: holder.trust.min(Trust::Known), ..holder },
         }
+    }
+
+    /// Where a request waits for the core thread. A user who will be refused takes no place of the cluster's nodes.
+    pub fn lane(
+        &self,
+        request: &ControllerRequest,
+        context: &RequestContext,
+        body_bytes: usize,
+    ) -> Lane {
+        let (lane, (principal, address)) = (Lane::of(request, body_bytes), context.charged_to());
+        if lane == Lane::Clients || !self.may_replicate(principal, address) {
+            return Lane::Clients;
+        }
+        let voter = context.client_id.as_ref().and_then(|it| self.claimed_voter(it));
+        match lane {
+            Lane::Raft if voter.is_some_and(|id| self.is_voter(id, principal, address)) => {
+                Lane::Voters
+            }
+            lane => lane,
+        }
+    }
+
+    /// Whether a client that claims to be this voter has its address, or the permission of the cluster's nodes.
+    fn is_voter(&self, id: NodeId, principal: &Principal, address: IpAddr) -> bool {
+        self.voters.borrow().get(&id).is_some_and(|addresses| {
+            addresses.contains(&address) || self.acts_for_cluster(principal, address)
+        })
     }
 
     /// The voter that calls with this client id, in Quorate or in Kafka. Any client can send it.
@@ -304,6 +328,35 @@ mod tests {
             members.reader(&fetch(NodeId(-1)), &context).trust
         };
         assert_eq!([VOTER, ELSEWHERE].map(while_comparing), [Trust::Quorum, Trust::Stranger]);
+    }
+
+    #[test]
+    fn user_gets_no_lane_of_the_clusters_nodes() {
+        let open = Members::fixed([(NodeId(2), [VOTER].into())].into());
+        let image = quorate_metadata::Image::empty();
+        let published = watch::channel(PublishedImage { image, offset: 0, has_caught_up: true }).1;
+        let rules =
+            AuthorizerConfig { super_users: vec![Principal::user("node")], ..Default::default() };
+        let secured = Members {
+            authorizer: Some(rules.clone()),
+            rights: Some((rules, published)),
+            ..open.clone()
+        };
+        for (members, user, address, client_id, expected) in [
+            (&secured, "alice", VOTER, "quorate-2", Lane::Clients),
+            (&secured, "node", ELSEWHERE, "raft-client-2", Lane::Voters),
+            (&secured, "node", VOTER, "raft-client-11", Lane::Raft),
+            (&open, "ANONYMOUS", VOTER, "quorate-2", Lane::Voters),
+            (&open, "ANONYMOUS", ELSEWHERE, "quorate-2", Lane::Raft),
+        ] {
+            let context =
+                RequestContext { client_id: Some(client_id.into()), ..from(address, user) };
+            assert_eq!(
+                members.lane(&fetch(NodeId(2)), &context, 100),
+                expected,
+                "{user} at {address}"
+            );
+        }
     }
 
     #[tokio::test]

@@ -23,14 +23,15 @@ type Load = [(u32, Duration); Lane::ALL.len()];
 
 fn send(queue: &CoreQueue, lane: Lane, client_address: IpAddr) {
     let request: ControllerRequest = match lane {
-        Lane::Raft => FetchRequest::default().into(),
+        Lane::Voters | Lane::Raft => FetchRequest::default().into(),
         Lane::Heartbeats => BrokerHeartbeatRequest::default().into(),
         Lane::Reports => AlterPartitionRequest::default().into(),
         Lane::Clients => CreateTopicsRequest::default().into(),
     };
     let context = RequestContext { client_address, ..RequestContext::internal(1) };
+    let lane = if lane == Lane::Voters { lane } else { Lane::of(&request, 100) };
     let queue = queue.clone();
-    tokio::spawn(async move { queue.request(context, request, 100, Vec::new()).await });
+    tokio::spawn(async move { queue.request(context, request, lane, Vec::new()).await });
 }
 
 /// For each lane: the longest wait of a request, and the time that its requests got.
@@ -76,7 +77,8 @@ async fn no_mix_of_floods_starves_a_lane() {
         // A heartbeat is slow if it fences or unfences its broker.
         for heartbeats in [(0, FAST), (brokers, FAST), (brokers, SLOW)] {
             for (reports, clients) in [(0, 0), (brokers, 0), (0, 50), (brokers, 50)] {
-                let load = [(brokers, FAST), heartbeats, (reports, SLOW), (clients, SLOW)];
+                let load =
+                    [(0, FAST), (brokers, FAST), heartbeats, (reports, SLOW), (clients, SLOW)];
                 for (lane, (waited, got)) in Lane::ALL.into_iter().zip(run(load).await) {
                     let (senders, cost) = load[lane as usize];
                     assert!(
@@ -88,4 +90,12 @@ async fn no_mix_of_floods_starves_a_lane() {
             }
         }
     }
+}
+
+#[tokio::test]
+async fn voter_waits_for_few_slow_requests() {
+    let results = run([(2, FAST), (8_000, FAST), (2_000, SLOW), (2_000, SLOW), (50, SLOW)]).await;
+    // The worst order: a report, a heartbeat, another report, and a client.
+    assert!(results[Lane::Voters as usize].0 < 5 * SLOW, "{results:?}");
+    assert!(results.iter().all(|(_, got)| *got > RUN / 20), "{results:?}");
 }
