@@ -9,6 +9,7 @@ use super::replay::ReplayThread;
 use super::retired::RetiredImages;
 use super::snapshots::SnapshotThread;
 use super::source::LogSource;
+use super::timeout_turns::TimeoutTurns;
 use super::votes::{VoteThread, VotesGone};
 use crate::net::frame::FrameMemory;
 use crate::net::peer::Peers;
@@ -28,9 +29,6 @@ const SHUTDOWN_GRACE: Duration = Duration::from_secs(1);
 
 /// The core thread runs twice a second. After this long without that, the node learns that it was paused.
 const PAUSE_MIN: Duration = Duration::from_secs(2);
-
-/// The longest time for which inputs have priority over a timeout that is due.
-const INPUTS_FIRST_MAX: Duration = Duration::from_millis(50);
 
 /// Exit codes of the process.
 pub mod exit {
@@ -138,11 +136,7 @@ struct ShutdownState {
 
 impl Core {
     fn run_loop(&mut self, actions: &mut Vec<Action>) -> NodeExit {
-        // If timeouts and inputs are both due, they take turns. So a flood of requests cannot delay timeouts, and a
-        // long series of timeouts cannot delay requests. Inputs get as much time as the last timeout took, because one
-        // step of a large decision causes a fetch from every broker.
-        let mut timeout_was_last = false;
-        let mut inputs_until = Instant::now();
+        let mut turns = TimeoutTurns::new(Instant::now());
         loop {
             if let Some(ShutdownState { by: Some(by), exit_code }) = self.ending
                 && Instant::now() >= by
@@ -152,10 +146,8 @@ impl Core {
             let due = self.node.next_timeout().is_some_and(|(at, _)| at <= self.tools.clock.time());
             let input = if !due {
                 self.tools.inbox.wait(self.next_wakeup())
-            } else if timeout_was_last || Instant::now() < inputs_until {
-                self.tools.inbox.take()
             } else {
-                None
+                turns.last_lane(Instant::now()).and_then(|last| self.tools.inbox.take_up_to(last))
             };
             let woke = Instant::now();
             self.now(actions);
@@ -176,7 +168,7 @@ impl Core {
                     return end;
                 }
             }
-            timeout_was_last = input.is_none();
+            let (is_timeout, mut lane) = (input.is_none(), None);
             let waited = match &input {
                 Some(queued) => woke.saturating_duration_since(queued.since),
                 None => self.timeout_delay(now),
@@ -187,6 +179,7 @@ impl Core {
                     self.replies.insert(request.token, waiting);
                     self.writings.request_started(request.token, &request.request);
                     drop(request.permit);
+                    lane = Some(request.lane);
                     let (token, context) = (request.token, request.context);
                     Event::Request { token, context, request: request.request }
                 }
@@ -219,8 +212,9 @@ impl Core {
             }
             self.writings.step_done();
             self.meter.done(&taken, &self.node);
-            if timeout_was_last {
-                inputs_until = Instant::now() + woke.elapsed().min(INPUTS_FIRST_MAX);
+            match is_timeout {
+                true => turns.timeout_done(woke, Instant::now()),
+                false => turns.input_done(lane, woke, Instant::now()),
             }
         }
     }

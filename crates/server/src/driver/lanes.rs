@@ -175,18 +175,21 @@ impl Lanes {
         }
     }
 
-    /// The next input. The previous one has been handled by `now`.
-    pub(super) fn take(&mut self, now: Instant) -> Option<Queued> {
+    /// The next input that is in no lane after `last`. The previous one has been handled by `now`.
+    pub(super) fn take(&mut self, now: Instant, last: Lane) -> Option<Queued> {
         if let Some((lane, since)) = self.current.take() {
             self.count(lane, now.saturating_duration_since(since));
         }
-        let (lane, queued) = self
-            .take_after(Lane::Clients, OTHERS_AT_MOST)
-            .or_else(|| Some((Lane::Voters, self.own.pop_front()?)))
-            .or_else(|| self.take_after(Lane::Reports, 1))
-            .or_else(|| self.take_after(Lane::Heartbeats, 1))
-            .or_else(|| self.take_after(Lane::Raft, 1))
-            .or_else(|| Lane::ALL.into_iter().find_map(|lane| self.take_from(lane)))?;
+        let open = &Lane::ALL[..=last as usize];
+        let mut waiting =
+            open.iter().copied().filter(|it| !self.shares[*it as usize].waiting.next.is_empty());
+        let due = waiting.clone().rfind(|it| self.is_due(*it));
+        let (lane, queued) = match due.or_else(|| waiting.next()) {
+            Some(lane) if self.own.is_empty() || due == Some(Lane::Clients) => {
+                (lane, self.shares[lane as usize].waiting.take()?)
+            }
+            _ => (Lane::Voters, self.own.pop_front()?),
+        };
         self.current = Some((lane, now));
         Some(queued)
     }
@@ -201,14 +204,11 @@ impl Lanes {
         (share.others, share.owed) = (0, took);
     }
 
-    /// The lane's next request, if the earlier lanes have had their time and this many inputs.
-    fn take_after(&mut self, lane: Lane, others: usize) -> Option<(Lane, Queued)> {
+    /// Whether the earlier lanes have had their time and their inputs.
+    fn is_due(&self, lane: Lane) -> bool {
         let share = &self.shares[lane as usize];
-        (share.others >= others && share.owed.is_zero()).then(|| self.take_from(lane))?
-    }
-
-    fn take_from(&mut self, lane: Lane) -> Option<(Lane, Queued)> {
-        Some((lane, self.shares[lane as usize].waiting.take()?))
+        let others = if lane == Lane::Clients { OTHERS_AT_MOST } else { 1 };
+        share.others >= others && share.owed.is_zero()
     }
 
     /// The arrival time of the oldest request in [`Lane::Heartbeats`].
@@ -348,6 +348,15 @@ mod tests {
             ApiKey::AlterPartition,
             "brokers are not shut out"
         );
+    }
+
+    #[tokio::test]
+    async fn client_waits_while_its_lane_is_closed() {
+        let (queue, inbox) = core_queue();
+        all_ask(&queue, "alice", look(), 1).await;
+        all_ask(&queue, "controller", vote(), 100).await;
+        assert_eq!(std::iter::from_fn(|| inbox.take_up_to(Lane::Reports)).count(), 100);
+        assert_eq!(next(&inbox).expect("it waits").1, ApiKey::DescribeConfigs);
     }
 
     #[tokio::test]

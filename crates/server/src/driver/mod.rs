@@ -19,4 +19,5 @@ pub mod shares;
 mod slow_events;
 pub mod snapshots;
 pub mod source;
+mod timeout_turns;
 pub mod votes;

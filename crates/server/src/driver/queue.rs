@@ -241,7 +241,12 @@ impl CoreInbox {
     }
 
     pub(super) fn take_at(&self, now: Instant) -> Option<Queued> {
-        self.sorted().take(now)
+        self.sorted().take(now, Lane::Clients)
+    }
+
+    /// Like [`CoreInbox::take`], but requests in lanes after `last` wait.
+    pub(super) fn take_up_to(&self, last: Lane) -> Option<Queued> {
+        self.sorted().take(Instant::now(), last)
     }
 
     /// The arrival time of the oldest waiting heartbeat of a broker.
