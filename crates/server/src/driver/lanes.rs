@@ -70,14 +70,13 @@ impl Lane {
 
     /// The lane for a request of this size, if a broker has sent it.
     pub fn of(request: &ControllerRequest, body_bytes: usize) -> Lane {
-        let is_routine = cluster_operation(request) == Some(Operation::ClusterAction);
-        if !is_routine || body_bytes > QUORUM_REQUEST_BYTES_MAX {
-            return Lane::Clients;
-        }
         match (handler(request), request) {
+            _ if body_bytes > QUORUM_REQUEST_BYTES_MAX => Lane::Clients,
+            // This includes DescribeQuorum, which a follower sends in place of a fetch.
             (Handler::Raft, _) => Lane::Raft,
             (_, ControllerRequest::BrokerHeartbeat(_)) => Lane::Heartbeats,
-            _ => Lane::Reports,
+            _ if cluster_operation(request) == Some(Operation::ClusterAction) => Lane::Reports,
+            _ => Lane::Clients,
         }
     }
 }
@@ -357,6 +356,18 @@ mod tests {
         all_ask(&queue, "controller", vote(), 100).await;
         assert_eq!(std::iter::from_fn(|| inbox.take_up_to(Lane::Reports)).count(), 100);
         assert_eq!(next(&inbox).expect("it waits").1, ApiKey::DescribeConfigs);
+    }
+
+    #[test]
+    fn no_request_for_raft_waits_with_clients() {
+        let all = quorate_testkit::requests::of_the_cluster()
+            .into_iter()
+            .filter_map(|it| ControllerRequest::try_from(it).ok());
+        let of_raft = Vec::from_iter(all.filter(|it| super::handler(it) == super::Handler::Raft));
+        assert!(of_raft.iter().any(|it| it.api_key() == ApiKey::DescribeQuorum));
+        for request in of_raft {
+            assert_eq!(Lane::of(&request, 100), Lane::Raft, "{}", request.api_key());
+        }
     }
 
     #[tokio::test]
