@@ -113,7 +113,7 @@ impl KeySource {
             .map(|why| format!("it cannot get the keys of OAUTHBEARER from {url}: {why}"))
     }
 
-    /// A token has an unknown key id, so the issuer may have new keys. They are fetched at most once in five seconds, however
+    /// No known key has signed a token, so the issuer may have new keys. They are fetched at most once in five seconds, however
     /// often this is called.
     pub fn key_is_unknown(&self) {
         self.keys.refresh_soon();

@@ -82,6 +82,10 @@ fn open_keys(url: &str, jwks_refresh: Duration) -> Result<KeySource, String> {
 
 /// Whether the current keys accept the RFC's token.
 fn lets_in(keys: &KeySource) -> bool {
+    logs_in(&mut OauthServer::default(), keys)
+}
+
+fn logs_in(server: &mut OauthServer, keys: &KeySource) -> bool {
     let rules = JwtRules {
         subject_claim: "iss".to_owned(),
         audiences: vec![],
@@ -91,7 +95,7 @@ fn lets_in(keys: &KeySource) -> bool {
     };
     let message = format!("n,,\u{1}auth=Bearer {TOKEN}\u{1}\u{1}");
     let Ok(keys) = keys.current() else { return false };
-    let verdict = OauthServer::default().step(message.as_bytes(), &keys, &rules, 1_300_819_000_000);
+    let verdict = server.step(message.as_bytes(), &keys, &rules, 1_300_819_000_000);
     matches!(verdict, Ok(SaslStep::Done(..)))
 }
 
@@ -142,6 +146,8 @@ fn replaced_keys_accept_no_tokens() {
         );
     issuer.answers(200, &other);
     wait_until("the new keys are used", || !lets_in(&keys));
+    let mut server = OauthServer::default();
+    assert!(!logs_in(&mut server, &keys) && server.key_is_unknown(), "it asks for newer keys");
 }
 
 #[test]

@@ -15,7 +15,7 @@ const INVALID_TOKEN: &[u8] = br#"{"status":"invalid_token"}"#;
 const SEPARATOR: char = '\u{1}';
 
 impl OauthServer {
-    /// Whether the token's key id is not in the key set: newer keys may have it.
+    /// Whether no key of the set has signed the token. A newer one may have, even with a known key id.
     pub fn key_is_unknown(&self) -> bool {
         self.key_is_unknown
     }
@@ -57,7 +57,7 @@ impl OauthServer {
             }
             Ok(_) => Err(AuthenticationFailed::credentials(Mechanism::OauthBearer)),
             Err(error) => {
-                self.key_is_unknown = error == JwtError::UnknownKey;
+                self.key_is_unknown = matches!(error, JwtError::UnknownKey | JwtError::Signature);
                 self.refused = Some(AuthenticationFailed(format!(
                     "{{\"status\":\"invalid_token\"}}: {error}"
                 )));
