@@ -117,6 +117,9 @@ pub enum Event {
         /// The time since the driver last ran.
         length: Duration,
     },
+    /// Comes before a large request, and its actions are executed first. Voters suspect a leader whose response is late, and
+    /// a parked fetch has used up most of that time.
+    SlowWorkAhead,
     /// Heartbeats of brokers wait in the driver's queue. Comes right before [`Event::Timeout`], so that their brokers are not
     /// fenced.
     HeartbeatsQueued {

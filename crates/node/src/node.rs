@@ -202,6 +202,7 @@ impl Node {
             Event::WasPaused { length } => {
                 self.step_controller(now, ControllerEvent::WasPaused { length })
             }
+            Event::SlowWorkAhead => self.step_raft(now, RaftEvent::SlowWorkAhead),
             Event::HeartbeatsQueued { since } => {
                 self.step_controller(now, ControllerEvent::HeartbeatsQueued { since })
             }
@@ -306,9 +307,17 @@ impl Node {
         if let Some(response) = self.admit(now.time, &context, &request) {
             return self.from_controller.push_back(ControllerAction::Respond { token, response });
         }
-        let Ok(request) = PeerRequest::try_from(AnyRequest::from(request)) else {
+        let Ok(mut request) = PeerRequest::try_from(AnyRequest::from(request)) else {
             unreachable!("raft handles exactly the APIs of its request type");
         };
+        if let PeerRequest::Fetch(fetch) = &mut request
+            && fetch.max_wait_ms > 0
+        {
+            // The sender has also waited while its fetch was in the driver's queue.
+            let queued_ms =
+                i32::try_from(now.time.since(context.received_at).as_millis()).unwrap_or(i32::MAX);
+            fetch.max_wait_ms -= queued_ms.min(fetch.max_wait_ms);
+        }
         let event = RaftEvent::Request {
             token: quorate_raft::RequestId(token),
             listener: context.listener.to_string(),

@@ -1,5 +1,7 @@
 //! One of two voters; the test plays the other one.
 
+mod busy_leader;
+
 use quorate_base::{NodeId, Now, Offset, OffsetAndEpoch, ReplicaKey, Time, Uuid};
 use quorate_controller::{AuthorizerConfig, OwnLogin, Principal, RequestContext};
 use quorate_node::{Action, Event, Node, NodeConfig, Recovered, RequestId};

@@ -96,6 +96,8 @@ pub enum Event {
         /// The request.
         rpc: RpcId,
     },
+    /// The next event may take long. Only a hint: a leader responds to the voters' parked fetches, before they become overdue.
+    SlowWorkAhead,
     /// The last `PersistElectionState` is done. Only a hint: deadlines grow if disks are slow.
     ElectionStateSaved {
         /// How long it took.

@@ -352,7 +352,11 @@ impl AsLeader<'_> {
     /// Records were appended. Voters get them now, because commits depend on them. Observers wait until the records are
     /// committed, and so get records and high watermark in one response.
     pub(crate) fn wake_voters(&mut self, cx: &mut Cx) {
-        let end = self.end_for_fetches();
+        self.wake_voters_below(cx, self.end_for_fetches());
+    }
+
+    /// Responds to the voters that wait at an offset before `end`.
+    pub(crate) fn wake_voters_below(&mut self, cx: &mut Cx, end: Offset) {
         let voters = self.voters();
         let is_behind = |p: &ParkedFetch| {
             p.asked.offset < end && p.asked.replica.is_some_and(|key| voters.contains(key))

@@ -274,6 +274,7 @@ impl Raft {
             Event::ResponseArriving { rpc } => {
                 self.as_follower().response_is_arriving(now.time, rpc)
             }
+            Event::SlowWorkAhead => self.as_leader().wake_voters_below(&mut cx, Offset::MAX),
             Event::SnapshotDeleted { id } => self.log.remove_snapshot(id),
             Event::LogStartMoved { start } => {
                 self.log.move_start(start);

@@ -12,6 +12,7 @@ use super::source::LogSource;
 use super::timeout_turns::TimeoutTurns;
 use super::votes::{VoteThread, VotesGone};
 use crate::net::frame::FrameMemory;
+use crate::net::large::SMALL_BYTES;
 use crate::net::peer::Peers;
 use crate::telemetry::Telemetry;
 use quorate_base::{Epoch, Incident, Now, Offset, RESTORE_EPOCH_MARGIN, Time};
@@ -175,6 +176,12 @@ impl Core {
             };
             let event = match input.map(|queued| queued.input) {
                 Some(Input::Request(request)) => {
+                    if request.context.body_bytes > SMALL_BYTES {
+                        self.step(Event::SlowWorkAhead, actions);
+                        if let Some(end) = self.execute(actions) {
+                            return end;
+                        }
+                    }
                     let waiting = Waiting { reply: request.reply, _memory: request.memory };
                     self.replies.insert(request.token, waiting);
                     self.writings.request_started(request.token, &request.request);

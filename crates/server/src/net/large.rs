@@ -8,7 +8,7 @@ use quorate_protocol::{AnyResponse, KStr};
 use tokio::sync::Semaphore;
 
 /// Smaller requests are handled at once. Those of controllers are smaller.
-const SMALL_BYTES: usize = 8 * 1024;
+pub const SMALL_BYTES: usize = 8 * 1024;
 /// Maximum number of large jobs that run at the same time.
 const AT_A_TIME: usize = 2;
 /// Maximum number of large jobs per client that run at the same time.

@@ -218,9 +218,10 @@ impl EventKind {
             | Event::BrokerProcessDead { .. } => EventKind::Peer,
             Event::Persisted { .. } | Event::ElectionStateSaved { .. } => EventKind::Persisted,
             Event::LogRead { .. } => EventKind::LogRead,
-            Event::WasPaused { .. } | Event::HeartbeatsQueued { .. } | Event::Timeout => {
-                EventKind::Timeout
-            }
+            Event::WasPaused { .. }
+            | Event::HeartbeatsQueued { .. }
+            | Event::SlowWorkAhead
+            | Event::Timeout => EventKind::Timeout,
             Event::TransferLeader { .. } | Event::ZooKeeperCopy { .. } | Event::Shutdown => {
                 EventKind::Order
             }
