@@ -354,15 +354,19 @@ fn leader_that_cannot_open_its_snapshot_hands_over() {
     hands_over_after(|disk| disk.denies_snapshots.store(true, Ordering::Relaxed));
 }
 
+/// Three voters that are ready. One that still needs the leader's snapshot cannot take over, and stops if it cannot open it.
+fn start_with_snapshots(home: &Path) -> Vec<Voter> {
+    let voters =
+        start_with(home, 3, Duration::ZERO, "metadata.log.max.record.bytes.between.snapshots=1");
+    let is_ready = |it: &Voter| it.get("/readyz").is_some_and(|it| it.0 == 200);
+    wait_for("all are ready", || voters.iter().all(is_ready).then_some(()));
+    voters
+}
+
 #[test]
 fn controller_that_cannot_open_its_snapshot_is_not_safe_to_stop() {
     let home = tempfile::tempdir().expect("a directory");
-    let voters = start_with(
-        home.path(),
-        3,
-        Duration::ZERO,
-        "metadata.log.max.record.bytes.between.snapshots=1",
-    );
+    let voters = start_with_snapshots(home.path());
     for (denies, text) in [(false, "yes"), (true, "Permission denied"), (false, "yes")] {
         voters[0].disk.denies_snapshots.store(denies, Ordering::Relaxed);
         let ask = || voters[voters[0].leader()?].get("/safe-to-stop?node=0");
@@ -373,15 +377,7 @@ fn controller_that_cannot_open_its_snapshot_is_not_safe_to_stop() {
 /// Fetches the leader's snapshot until it resigns.
 fn hands_over_after(fault: fn(&HangingDisk)) {
     let home = tempfile::tempdir().expect("a directory");
-    let voters = start_with(
-        home.path(),
-        3,
-        Duration::ZERO,
-        "metadata.log.max.record.bytes.between.snapshots=1",
-    );
-    // A voter that still needs the leader's snapshot could not take over.
-    let is_ready = |it: &Voter| it.get("/readyz").is_some_and(|it| it.0 == 200);
-    wait_for("all are ready", || voters.iter().all(is_ready).then_some(()));
+    let voters = start_with_snapshots(home.path());
     let fetch = |leader: usize| {
         fault(&voters[leader].disk);
         let names =
