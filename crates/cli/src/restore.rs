@@ -129,13 +129,6 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
         point.restore(CounterMargins::of(attempt), &corrections).ok_or_else(|| {
             Failure::failed("the epoch in the backup is too close to the largest possible one")
         })?;
-    let id = restored.id;
-    let checksum = |voters: &InitialVoters, config: &StorageConfig| {
-        same_checksum(
-            parsed,
-            corrections.checksum(id, &describe_quorum(&cluster_id, voters, config)),
-        )
-    };
     if matches!(target, Target::TimeMs(_)) && restored.target == restored.backup_end {
         outln!(
             "WARNING: the backup holds nothing after --time, so all of it is restored, and no change is undone that it has. \
@@ -149,6 +142,9 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
         restored.consequences.unclean_topics =
             stale_brokers::unclean_topics(&restored.image, Some(file), &voters)?;
     }
+    let checksum = |voters: &InitialVoters, config: &StorageConfig| {
+        same_checksum(parsed, restored.checksum(&describe_quorum(&cluster_id, voters, config)))
+    };
     out!("{}", summary::text(&restored));
     if restored.newest_end.epoch > attempt.leader_epoch() {
         outln!(

@@ -144,3 +144,16 @@ fn new_or_old_disk_of_a_broker_must_be_named_as_stale() {
     quorate(&[&restore[..], &["--stale-brokers", "12"]].concat())
         .assert_out(0, "nothing was written");
 }
+
+#[test]
+fn checksum_depends_on_the_restored_metadata() {
+    use quorate_shadow::restore::{CounterMargins, RestoreResult, Target, find};
+    let (_old, from) = backed_up();
+    let point = find(&quorate_shadow::Backup::open(&from).unwrap(), Target::Newest).unwrap();
+    let margins = CounterMargins::of(quorate_base::Attempt::from_number(1_790_000_000));
+    let one = point.restore(margins, &Default::default()).unwrap();
+    let other = RestoreResult { image: quorate_metadata::Image::empty(), ..one.clone() };
+    // A single pair is equal in one of 65,536 runs.
+    let checksums = |it: &RestoreResult| ["1", "1,2,3"].map(|quorum| it.checksum(quorum));
+    assert_ne!(checksums(&one), checksums(&other));
+}

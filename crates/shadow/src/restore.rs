@@ -90,14 +90,6 @@ impl Corrections {
         let hashes = brokers.chain(users).map(|it| it.as_bytes().iter().fold(0, mix));
         (hashes.fold(0, u64::wrapping_add) % 1_000_000) as Offset
     }
-
-    /// Four hexadecimal digits that almost certainly differ if two restores write different metadata. Unlike the snapshot's `id`,
-    /// they depend on the passwords. So only the administrator may see them. `quorum` describes the cluster id and the voters.
-    pub fn checksum(&self, id: OffsetAndEpoch, quorum: &str) -> String {
-        let keys = self.credentials.iter().map(|it| it.stored_key.iter().fold(0, mix));
-        let of_id = format!("{id} {quorum}").as_bytes().iter().fold(0, mix);
-        format!("{:04x}", keys.fold(of_id, u64::wrapping_add) & 0xffff)
-    }
 }
 
 fn mix(hash: u64, byte: &u8) -> u64 {
@@ -125,6 +117,16 @@ pub struct RestoreResult {
     pub image: Image,
     /// The consequences for brokers and clients.
     pub consequences: Consequences,
+}
+
+impl RestoreResult {
+    /// Four hexadecimal digits that almost certainly differ if two restores write different metadata. Unlike the snapshot's `id`,
+    /// they depend on the passwords. So only the administrator may see them. `quorum` describes the cluster id and the voters.
+    pub fn checksum(&self, quorum: &str) -> String {
+        let hash =
+            format!("{} {quorum}", self.id).as_bytes().iter().fold(self.image.content_hash(), mix);
+        format!("{:04x}", hash & 0xffff)
+    }
 }
 
 /// The states at the target and at the backup's end.
