@@ -44,6 +44,8 @@ pub const UNCOMMITTED_RECORDS_MAX: Offset = 25 * MAX_RECORDS_PER_USER_OP as Offs
 pub const UNCOMMITTED_BYTES_MAX: usize = 32 << 20;
 /// The same for responses that wait for a commit. A request without records of its own waits too, and is kept meanwhile.
 const WAITING_REPLIES_MAX: usize = 5_000;
+/// The same in bytes. The response to a CreateTopics of 84 KB can have 12 MB.
+const REPLY_BYTES_MAX: usize = 100 << 20;
 
 /// The controller as a state machine: it takes events and returns actions, without a clock or disk.
 pub struct Controller {
@@ -310,7 +312,8 @@ impl Controller {
     fn is_far_ahead(&self, step: &Step<'_>) -> bool {
         let uncommitted = step.next_offset - self.timeline.committed_offset();
         let is_large = self.uncommitted_bytes() >= UNCOMMITTED_BYTES_MAX
-            || self.timeline.waiting_replies() >= WAITING_REPLIES_MAX;
+            || self.timeline.waiting_replies() >= WAITING_REPLIES_MAX
+            || self.timeline.reply_bytes() >= REPLY_BYTES_MAX;
         self.is_active() && (is_large || uncommitted >= UNCOMMITTED_RECORDS_MAX)
     }
 

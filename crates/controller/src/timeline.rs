@@ -1,4 +1,5 @@
 use crate::RequestId;
+use crate::response_size::listed_bytes;
 use crate::size::size_at_most;
 use quorate_base::Offset;
 use quorate_metadata::{ApplyError, Image, Replayer};
@@ -24,6 +25,8 @@ pub(crate) struct Timeline {
     uncommitted_bytes: usize,
     /// The sum of their replies.
     waiting_replies: usize,
+    /// The sum of the [`listed_bytes`] of those replies.
+    reply_bytes: usize,
     latest: Replayer,
 }
 
@@ -57,6 +60,7 @@ impl Timeline {
             in_flight: VecDeque::new(),
             uncommitted_bytes: 0,
             waiting_replies: 0,
+            reply_bytes: 0,
             latest: empty,
         }
     }
@@ -124,6 +128,7 @@ impl Timeline {
     pub(crate) fn reply(&mut self, reply: Reply) -> Option<Reply> {
         match self.in_flight.back_mut() {
             Some(last) => {
+                self.reply_bytes += listed_bytes(&reply.response);
                 last.replies.push(reply);
                 self.waiting_replies += 1;
                 None
@@ -135,13 +140,21 @@ impl Timeline {
     /// Drops the response to a client that has left. Its request no longer counts against any memory budget.
     pub(crate) fn cancel(&mut self, token: RequestId) {
         for append in &mut self.in_flight {
-            self.waiting_replies -= append.replies.extract_if(.., |it| it.token == token).count();
+            for reply in append.replies.extract_if(.., |it| it.token == token) {
+                self.waiting_replies -= 1;
+                self.reply_bytes -= listed_bytes(&reply.response);
+            }
         }
     }
 
     /// How many responses wait for a commit.
     pub(crate) fn waiting_replies(&self) -> usize {
         self.waiting_replies
+    }
+
+    /// The approximate memory of the responses that wait for a commit.
+    pub(crate) fn reply_bytes(&self) -> usize {
+        self.reply_bytes
     }
 
     /// Everything before `end_offset` is committed. Returns the responses that waited for it.
@@ -151,6 +164,8 @@ impl Timeline {
             self.committed = done.state;
             self.uncommitted_bytes -= done.bytes;
             self.waiting_replies -= done.replies.len();
+            self.reply_bytes -=
+                done.replies.iter().map(|it| listed_bytes(&it.response)).sum::<usize>();
             replies.extend(done.replies);
         }
         if let Some(next) = self.in_flight.front() {
@@ -191,7 +206,7 @@ impl Timeline {
     /// Leadership is lost: drops all uncommitted states, and returns the responses that waited for them.
     pub(crate) fn resign(&mut self) -> Vec<Reply> {
         self.latest = self.committed.clone();
-        (self.uncommitted_bytes, self.waiting_replies) = (0, 0);
+        (self.uncommitted_bytes, self.waiting_replies, self.reply_bytes) = (0, 0, 0);
         self.in_flight.drain(..).flat_map(|it| it.replies).collect()
     }
 

@@ -464,3 +464,38 @@ fn changes_of_all_steps_are_explained() {
     }
     assert!(left > MAX_RECORDS_PER_BATCH && returned > 100, "{left}, {returned}");
 }
+
+#[test]
+fn large_responses_do_not_pile_up() {
+    let mut world = World::active(21);
+    world.bring_up(11);
+    let create = |prefix: &str, count: usize| -> ControllerRequest {
+        let topic = |number| create_topics_request::CreatableTopic {
+            name: format!("{prefix}{number}").as_str().into(),
+            num_partitions: 1,
+            replication_factor: 1,
+            ..Default::default()
+        };
+        let topics = (0..count).map(topic).collect();
+        CreateTopicsRequest {
+            topics,
+            validate_only: count > 1,
+            timeout_ms: 1_000,
+            ..Default::default()
+        }
+        .into()
+    };
+    world.send(create("uncommitted", 1));
+    let tokens = [(); 14].map(|()| world.send(create("many", 4_999)));
+    let waiting = tokens.iter().take_while(|it| !world.answers.contains_key(it)).count();
+    assert!((5..tokens.len()).contains(&waiting), "{waiting} wait");
+    assert!(
+        world.answers[&tokens[waiting]].error_codes().contains(&ErrorCode::RequestTimedOut.code())
+    );
+
+    world.step(Event::Cancelled { token: tokens[0] });
+    let next = world.send(create("many", 4_999));
+    assert!(!world.answers.contains_key(&next), "it takes the place of the client that has left");
+    world.commit();
+    world.create_topic("later", &[11]);
+}
