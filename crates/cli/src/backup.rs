@@ -4,12 +4,12 @@ mod watchdog;
 
 use crate::args::{Parsed, bootstrap, command_config, flag, option};
 use crate::failure::Failure;
-use crate::shadow::arguments::{self, pause, seed, wall_ms};
+use crate::shadow::arguments::{self, pause, wall_ms};
 use crate::shadow::quorums;
 use clap::Command;
 use quorate_base::Offset;
 use quorate_client::LiveLog;
-use quorate_shadow::{HistoryRetention, Mirror, Shadow, ShadowError};
+use quorate_shadow::{HistoryRetention, Shadow, ShadowError};
 use quorate_storage::{FileDisk, replace_file};
 use std::fs;
 use std::io::ErrorKind;
@@ -64,13 +64,11 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     let until = run_for.and_then(|it| Instant::now().checked_add(it));
     let stop = arguments::stop_on_signals()?;
     let cluster = arguments::cluster(parsed, until, &stop)?;
-    let cluster_id = cluster.cluster_id.clone().unwrap_or_default();
     let signaled = stop.clone();
     let should_end =
         move || signaled.load(Ordering::Relaxed) || until.is_some_and(|it| Instant::now() >= it);
     let watchdog = Watchdog::start(dir.to_owned(), should_end.clone())?;
-    let mirror = Mirror::open(Path::new(dir), &cluster_id, "backup", seed()?, wall_ms())?;
-    let cluster = quorums::choose(&mirror, cluster)?;
+    let (mirror, cluster) = quorums::open(parsed, Path::new(dir), "backup", cluster)?;
     let keep = remember_keep(mirror.dir(), keep)?;
     let mut backup = Backup {
         source: mirror.follow(cluster)?,

@@ -158,11 +158,28 @@ fn replacement_does_not_ask_the_wrongly_formatted_node() {
 
 #[test]
 fn mistyped_cluster_id_marks_no_backup() {
-    let running = crate::support::running::alone(&[]);
+    let running = alone(&[]);
     let to = running.node.dir().with_file_name("backup").display().to_string();
     let backup = |id| {
         quorate(&["backup", "-b", &running.address, "--once", "--to", &to, "--cluster-id", id])
     };
     backup("cluster-a").assert_err(2, "belongs to cluster cluster-A");
     backup("cluster-A").assert_out(0, "everything committed");
+}
+
+#[test]
+fn first_address_does_not_choose_the_cluster_of_a_backup() {
+    let (own, node) = (alone(&[]), Node::dynamic(1));
+    quorate(&["storage", "format", "-t", "another", "-c", &node.file(), "-s"]).assert_out(0, "");
+    let other = node.start();
+    let both = format!("{},{}", other.await_active(), own.address);
+    let to = own.node.dir().with_file_name("backup");
+    let backup = |more: &[&str]| {
+        quorate(&[&["backup", "--once", "--to", to.to_str().unwrap(), "-b"], more].concat())
+    };
+    backup(&[&both]).assert_err(3, "Nothing was copied");
+    assert!(!to.exists());
+    backup(&[&own.address]).assert_out(0, "everything committed");
+    backup(&[&both]).assert_err(0, "only that one is followed");
+    backup(&[&both, "--cluster-id", "cluster-A"]).assert_err(0, "only that one is followed");
 }

@@ -197,13 +197,6 @@ pub fn cluster(
     let patience = until.map_or(ANSWER_TIMEOUT, |it| it.saturating_duration_since(Instant::now()));
     let quorum = Quorum::new(addresses, client, patience);
     let mut cluster_id = args.value("cluster-id").map(str::to_owned);
-    if let Some(given) = &cluster_id
-        && let Some(reported) = quorum.cluster_id().ok().filter(|it| it != given)
-    {
-        return Err(Failure::usage(format!(
-            "--cluster-id is {given}, but a controller in --bootstrap belongs to cluster {reported}. Correct one of them; nothing was written"
-        )));
-    }
     while cluster_id.is_none() {
         match quorum.cluster_id() {
             Ok(id) => cluster_id = Some(id),

@@ -7,11 +7,11 @@ mod second_node;
 
 use crate::args::{Parsed, bootstrap, command_config, flag, option};
 use crate::failure::Failure;
-use arguments::{pause, rules, seed, wall_ms};
+use arguments::{pause, rules, wall_ms};
 use clap::Command;
 use quorate_base::ReplicaKey;
 use quorate_client::{LiveLog, LiveOptions};
-use quorate_shadow::{HistoryRetention, Mirror, Shadow};
+use quorate_shadow::{HistoryRetention, Shadow};
 use report::Report;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -105,12 +105,12 @@ impl Session {
         let replica =
             replica.map(|id| ReplicaKey { id, directory_id: Some(arguments::fresh_uuid()) });
         let cluster = LiveOptions { replica, ..arguments::cluster(args, until, &stop)? };
-        let cluster_id = cluster.cluster_id.clone().unwrap_or_default();
         let addresses = cluster.bootstrap.clone();
         arguments::check_replica_id(&cluster)?;
-        let mirror =
-            Mirror::open(Path::new(dir), &cluster_id, "shadow", seed()?, wall_ms())?.may_skip();
-        let source = mirror.follow(quorums::choose(&mirror, cluster)?)?;
+        let (mirror, cluster) = quorums::open(args, Path::new(dir), "shadow", cluster)?;
+        let cluster_id = cluster.cluster_id.clone().unwrap_or_default();
+        let mirror = mirror.may_skip();
+        let source = mirror.follow(cluster)?;
         let shadow = Shadow::open(mirror, decide, HistoryRetention::Snapshots(2))?;
         let report = Report::begin(cluster_id, addresses, Path::new(dir));
         eprintln!(
