@@ -256,11 +256,28 @@ impl Quorum {
 
     /// Like [`Quorum::compare_logs`], for these voters only.
     pub fn compare_logs_of(&mut self, voters: &[i32]) -> TestResult<CommonLog> {
-        let end = self.await_caught_up(voters)?;
+        // A voter that has just caught up with a snapshot has no batch to compare yet.
+        let caught_up = self.await_caught_up(voters)?;
+        let folders = Vec::from_iter(
+            voters.iter().map(|id| self.controller(*id).dir().join("__cluster_metadata-0")),
+        );
+        let mut start = 0;
+        for folder in &folders {
+            let first =
+                segments(folder)?.first().and_then(|it| it.file_stem()?.to_str()?.parse().ok());
+            start = start.max(first.unwrap_or(0));
+        }
+        let end = if start < caught_up {
+            caught_up
+        } else {
+            self.await_leader_where("a record follows the snapshot", |_, it| {
+                it.high_watermark > start
+            })?;
+            self.await_caught_up(voters)?
+        };
         let mut common = CommonLog::default();
-        for id in voters {
-            let node = self.controller(*id);
-            let found = read_log(&node.dir().join("__cluster_metadata-0"), end)
+        for (id, folder) in voters.iter().zip(&folders) {
+            let found = read_log(folder, end)
                 .map_err(|e| Failure(format!("the log of controller {id}: {e}")))?;
             ensure!(!found.is_empty(), "controller {id} has an empty log");
             common.add(*id, found)?;
@@ -270,8 +287,8 @@ impl Quorum {
     }
 }
 
-/// Reads all batches that end before `end`, by base offset.
-fn read_log(dir: &Path, end: i64) -> TestResult<BTreeMap<i64, Bytes>> {
+/// The segments in a directory, the oldest first.
+fn segments(dir: &Path) -> TestResult<Vec<PathBuf>> {
     let fault = |e: std::io::Error| Failure(format!("{}: {e}", dir.display()));
     let mut segments: Vec<PathBuf> = Vec::new();
     for entry in std::fs::read_dir(dir).map_err(fault)? {
@@ -281,8 +298,14 @@ fn read_log(dir: &Path, end: i64) -> TestResult<BTreeMap<i64, Bytes>> {
         }
     }
     segments.sort();
+    Ok(segments)
+}
+
+/// Reads all batches that end before `end`, by base offset.
+fn read_log(dir: &Path, end: i64) -> TestResult<BTreeMap<i64, Bytes>> {
+    let fault = |e: std::io::Error| Failure(format!("{}: {e}", dir.display()));
     let mut found = BTreeMap::new();
-    for segment in segments {
+    for segment in segments(dir)? {
         let bytes = Bytes::from(std::fs::read(&segment).map_err(fault)?);
         for batch in batches(bytes.clone()) {
             // A running node may be writing its last batch. Damage before `end` shows up as a gap.
