@@ -78,10 +78,10 @@ impl LogTail {
     pub fn read(&self, from: Offset, end: Offset, max_bytes: usize) -> Option<Bytes> {
         let mut chosen = self.from(from)?.take_while(|batch| batch.end_offset <= end).peekable();
         let first = chosen.next()?;
-        if chosen.peek().is_none() || first.bytes.len() >= max_bytes {
+        let max_bytes = max_bytes.min(COPY_MAX);
+        if chosen.peek().is_none_or(|next| first.bytes.len() + next.bytes.len() > max_bytes) {
             return Some(first.bytes.clone());
         }
-        let max_bytes = max_bytes.min(COPY_MAX);
         let mut out = BytesMut::from(&first.bytes[..]);
         for batch in chosen {
             if out.len() + batch.bytes.len() > max_bytes {
@@ -133,6 +133,14 @@ mod tests {
         assert_eq!(tail.read(10, 15, 100).as_deref(), Some(&b"aabbb"[..]));
         assert_eq!(tail.read(9, 16, 100), None);
         assert_eq!(tail.read(16, 16, 100), None);
+    }
+
+    #[test]
+    fn large_batch_is_not_copied() {
+        let (mut tail, bytes) = (tail(), Bytes::from(vec![0; COPY_MAX]));
+        tail.push(LogAppend { bytes: bytes.clone(), ..batch(16, 17, b"") }, 0);
+        tail.push(batch(17, 18, b"d"), 0);
+        assert_eq!(tail.read(16, 18, 8 << 20).map(|it| it.as_ptr()), Some(bytes.as_ptr()));
     }
 
     #[test]

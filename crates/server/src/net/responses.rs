@@ -39,6 +39,8 @@ pub struct ResponseMemory {
 struct Shared {
     state: Mutex<State>,
     freed: Notify,
+    /// One permit for each byte of copied records that wait for memory.
+    copies: Semaphore,
     voter_reads: Arc<Semaphore>,
     other_reads: Arc<Semaphore>,
     turns: ReadTurns,
@@ -171,6 +173,7 @@ impl ResponseMemory {
                 freed_bytes: 0,
             }),
             freed: Notify::new(),
+            copies: Semaphore::new(max_bytes.min(Semaphore::MAX_PERMITS)),
             voter_reads: Arc::new(Semaphore::new(VOTER_READS)),
             other_reads: Arc::new(Semaphore::new(OTHER_READS)),
             turns: ReadTurns::default(),
@@ -214,6 +217,27 @@ impl ResponseMemory {
         }
     }
 
+    /// Waits for the memory of records that a response already has. Copies use memory meanwhile, so this fails if too many wait.
+    async fn take_for_records(
+        &self,
+        reader: Holder,
+        response: &AnyResponse,
+    ) -> io::Result<Option<Share>> {
+        let size = read_bytes(response);
+        if size == 0 {
+            return Ok(None);
+        }
+        let copied = u32::try_from(copied_bytes(response)).unwrap_or(u32::MAX);
+        match self.shared.copies.try_acquire_many(copied) {
+            Ok(_counted) => Ok(Some(self.take(reader, size, size).await)),
+            Err(_) => self.take_now(reader, size).map(Some).ok_or_else(|| {
+                io::Error::other(
+                    "too many fetches wait for the memory of responses (queued.max.request.bytes)",
+                )
+            }),
+        }
+    }
+
     /// Completes a response with data from disk, as far as there is memory for it.
     pub async fn complete(
         &self,
@@ -225,11 +249,8 @@ impl ResponseMemory {
             DiskRead::Nothing => {
                 // The response already contains its records, from the node's memory. It waits until there is room
                 // for them, so only a few such responses are sent at a time.
-                let size = read_bytes(&reply.response);
-                return match size {
-                    0 => Ok((reply.response, None)),
-                    _ => Ok((reply.response, Some(self.take(reader, size, size).await))),
-                };
+                let share = self.take_for_records(reader, &reply.response).await?;
+                return Ok((reply.response, share));
             }
             DiskRead::Log { max_bytes, .. } | DiskRead::Snapshot { max_bytes, .. } => {
                 max_bytes as usize
@@ -286,6 +307,13 @@ impl ResponseMemory {
         });
         work.await.map_err(|error| io::Error::other(format!("a reading task died: {error}")))?
     }
+}
+
+/// The size of the records that a response does not share with the node.
+fn copied_bytes(response: &AnyResponse) -> usize {
+    let AnyResponse::Fetch(fetch) = response else { return 0 };
+    let records = fetch.responses.iter().flat_map(|it| &it.partitions).flat_map(|it| &it.records);
+    records.filter(|it| it.is_unique()).map(Bytes::len).sum()
 }
 
 /// The number of bytes that were read for a response.
@@ -363,6 +391,33 @@ mod tests {
         assert!(memory.take_now(address(1), SMALL_BYTES + 1).is_none());
         drop((small, large, second));
         assert_eq!(memory.used(), 0);
+    }
+
+    #[test]
+    fn copies_that_wait_for_memory_are_limited() {
+        use std::task::{Context, Poll, Waker};
+        let memory = ResponseMemory::new(4 * MIB);
+        let _unread = memory.take_now(address(1), MIB);
+        let mut waiting = Vec::new();
+        let mut fetch = |reader, records: Bytes| {
+            let (memory, mut response) = (memory.clone(), FetchResponse::default());
+            response.responses.push(Default::default());
+            response.responses[0].partitions.push(Default::default());
+            response.responses[0].partitions[0].records = Some(records);
+            let mut taking =
+                Box::pin(
+                    async move { memory.take_for_records(reader, &response.into()).await.is_ok() },
+                );
+            let result = taking.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+            waiting.push(taking);
+            result
+        };
+        let copy = || Bytes::from(vec![0; MIB]);
+        assert_eq!([(); 4].map(|()| fetch(address(1), copy())), [Poll::Pending; 4]);
+        assert_eq!(fetch(address(1), copy()), Poll::Ready(false));
+        assert_eq!(fetch(address(2), copy()), Poll::Ready(true), "this one has room");
+        let of_node = copy();
+        assert_eq!(fetch(address(1), of_node.clone()), Poll::Pending);
     }
 
     /// A disk that completes a read when the test says so.
