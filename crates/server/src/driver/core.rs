@@ -2,9 +2,10 @@
 
 use super::clock::Clock;
 use super::disk::DiskThread;
+use super::lanes::Lane;
 use super::meter::{CoreView, Meter, VIEW_INTERVAL};
 use super::pending_writes::PendingWrites;
-use super::queue::{CoreInbox, DiskRead, Failure, Input, QuorumRole, Reply};
+use super::queue::{CoreInbox, DiskRead, Failure, Input, Queued, QuorumRole, Reply};
 use super::replay::ReplayThread;
 use super::retired::RetiredImages;
 use super::snapshots::SnapshotThread;
@@ -146,7 +147,7 @@ impl Core {
             }
             let due = self.node.next_timeout().is_some_and(|(at, _)| at <= self.tools.clock.time());
             let input = if !due {
-                self.tools.inbox.wait(self.next_wakeup())
+                self.wait_for_input(&turns)
             } else {
                 turns.last_lane(Instant::now()).and_then(|last| self.tools.inbox.take_up_to(last))
             };
@@ -223,6 +224,19 @@ impl Core {
                 true => turns.timeout_done(woke, Instant::now()),
                 false => turns.input_done(lane, woke, Instant::now()),
             }
+        }
+    }
+
+    /// The next input while no timeout is due; `None` if it is time to look again.
+    fn wait_for_input(&self, turns: &TimeoutTurns) -> Option<Queued> {
+        let (inbox, wakeup) = (&self.tools.inbox, self.next_wakeup());
+        let awaits_commit = || {
+            let status = self.node.status();
+            status.active && status.high_watermark < Some(status.log_end)
+        };
+        match turns.pause_for_commits(Instant::now()).filter(|_| awaits_commit()) {
+            Some(until) => inbox.wait_up_to(Lane::Reports, wakeup.into_iter().chain([until]).min()),
+            None => inbox.wait(wakeup),
         }
     }
 

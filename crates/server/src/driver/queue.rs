@@ -265,8 +265,13 @@ impl CoreInbox {
 
     /// Waits for the next input; returns `None` after `deadline`.
     pub fn wait(&self, deadline: Option<Instant>) -> Option<Queued> {
+        self.wait_up_to(Lane::Clients, deadline)
+    }
+
+    /// Like [`CoreInbox::wait`], but requests in lanes after `last` wait.
+    pub(super) fn wait_up_to(&self, last: Lane, deadline: Option<Instant>) -> Option<Queued> {
         loop {
-            if let Some(queued) = self.take() {
+            if let Some(queued) = self.take_up_to(last) {
                 return Some(queued);
             }
             let arrived = match deadline {

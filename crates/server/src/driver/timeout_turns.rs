@@ -3,6 +3,9 @@
 //!
 //! Inputs get as much time as the last timeout took, because one step of a large decision causes a fetch from every broker. If a
 //! client's request takes longer, clients pause for the excess.
+//!
+//! After a slow request, they also pause while records wait for their commit. The core thread is idle while the voters sync, and each
+//! of their fetches would find it busy with the next slow request.
 
 use super::lanes::Lane;
 use std::time::{Duration, Instant};
@@ -10,22 +13,36 @@ use std::time::{Duration, Instant};
 /// The longest time for which inputs have priority over a timeout that is due.
 const INPUTS_FIRST_MAX: Duration = Duration::from_millis(50);
 
+/// A faster request delays a commit no more than a slow disk does.
+const SLOW_REQUEST: Duration = Duration::from_millis(50);
+
 /// Whose turn it is while a timeout is due.
 pub(super) struct TimeoutTurns {
     timeout_was_last: bool,
     inputs_until: Instant,
     clients_from: Instant,
+    commits_until: Instant,
 }
 
 impl TimeoutTurns {
     pub(super) fn new(now: Instant) -> TimeoutTurns {
-        TimeoutTurns { timeout_was_last: false, inputs_until: now, clients_from: now }
+        TimeoutTurns {
+            timeout_was_last: false,
+            inputs_until: now,
+            clients_from: now,
+            commits_until: now,
+        }
     }
 
     /// The last lane whose requests may go before a timeout that is due. `None`: no input may.
     pub(super) fn last_lane(&self, now: Instant) -> Option<Lane> {
         let lane = if now < self.clients_from { Lane::Reports } else { Lane::Clients };
         (self.timeout_was_last || now < self.inputs_until).then_some(lane)
+    }
+
+    /// Until when clients wait, unless all records are committed.
+    pub(super) fn pause_for_commits(&self, now: Instant) -> Option<Instant> {
+        Some(self.commits_until).filter(|it| now < *it)
     }
 
     pub(super) fn timeout_done(&mut self, began: Instant, now: Instant) {
@@ -38,6 +55,9 @@ impl TimeoutTurns {
         self.timeout_was_last = false;
         if lane == Some(Lane::Clients) {
             self.clients_from = now + now.saturating_duration_since(began.max(self.inputs_until));
+            if now - began > SLOW_REQUEST {
+                self.commits_until = now + (now - began);
+            }
         }
     }
 }
@@ -66,4 +86,17 @@ fn steps_and_clients_get_about_half_of_the_time() {
             );
         }
     }
+}
+
+#[cfg(test)]
+#[test]
+fn commits_get_as_much_time_as_a_slow_client() {
+    let begin = Instant::now();
+    let at = |ms| begin + Duration::from_millis(ms);
+    let mut turns = TimeoutTurns::new(begin);
+    turns.input_done(Some(Lane::Clients), at(0), at(10));
+    assert_eq!(turns.pause_for_commits(at(10)), None);
+    turns.input_done(Some(Lane::Clients), at(100), at(300));
+    turns.input_done(Some(Lane::Voters), at(300), at(301));
+    assert_eq!([301, 500].map(|ms| turns.pause_for_commits(at(ms))), [Some(at(500)), None]);
 }
