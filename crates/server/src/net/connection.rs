@@ -474,7 +474,7 @@ impl Connection {
             }
         };
         let completed = self.context.responses.complete(&self.context.source, reader, reply).await;
-        let (response, share) = completed.map_err(CloseReason::Write)?;
+        let (response, share) = completed?;
         // Counted before encoding, because many clients may request large responses at the same time.
         let size = listed_bytes(&response);
         let share = share.or_else(|| self.context.responses.take_now(reader, size));

@@ -2,6 +2,7 @@
 //! When little is left, reads of the log and of snapshots get smaller. [`super::memory`] defines how much each client
 //! can use.
 
+use super::connection::CloseReason;
 use super::memory::{Holder, Ledger, Trust};
 use super::read_turns::ReadTurns;
 use crate::driver::queue::Reply;
@@ -222,7 +223,7 @@ impl ResponseMemory {
         &self,
         reader: Holder,
         response: &AnyResponse,
-    ) -> io::Result<Option<Share>> {
+    ) -> Result<Option<Share>, CloseReason> {
         let size = read_bytes(response);
         if size == 0 {
             return Ok(None);
@@ -230,11 +231,9 @@ impl ResponseMemory {
         let copied = u32::try_from(copied_bytes(response)).unwrap_or(u32::MAX);
         match self.shared.copies.try_acquire_many(copied) {
             Ok(_counted) => Ok(Some(self.take(reader, size, size).await)),
-            Err(_) => self.take_now(reader, size).map(Some).ok_or_else(|| {
-                io::Error::other(
-                    "too many fetches wait for the memory of responses (queued.max.request.bytes)",
-                )
-            }),
+            Err(_) => {
+                self.take_now(reader, size).map(Some).ok_or(CloseReason::ResponseMemory(size))
+            }
         }
     }
 
@@ -244,7 +243,7 @@ impl ResponseMemory {
         source: &Arc<dyn LogSource>,
         reader: Holder,
         reply: Reply,
-    ) -> io::Result<(AnyResponse, Option<Share>)> {
+    ) -> Result<(AnyResponse, Option<Share>), CloseReason> {
         let wanted = match reply.fill {
             DiskRead::Nothing => {
                 // The response already contains its records, from the node's memory. It waits until there is room
@@ -269,8 +268,10 @@ impl ResponseMemory {
                 }
                 DiskRead::Nothing => DiskRead::Nothing,
             };
-            let (mut share, filled) =
-                self.read(source, share, reply.response.clone(), fill).await?;
+            let (mut share, filled) = self
+                .read(source, share, reply.response.clone(), fill)
+                .await
+                .map_err(CloseReason::Write)?;
             let size = read_bytes(&filled);
             if share.fit(size) {
                 return Ok((filled, Some(share)));
