@@ -64,6 +64,8 @@ pub struct Topics {
     leaderless: PSet<Key>,
     without_preferred_leader: PSet<Key>,
     reassigning: PSet<Key>,
+    /// See [`Partition::has_elr`].
+    with_elr: PSet<Key>,
     /// See [`Partition::has_stray_elr`].
     with_stray_elr: PSet<Key>,
     /// Number of partitions with each [`Partition::weight`] above 1.
@@ -260,6 +262,7 @@ impl Topics {
             &mut self.leaderless,
             &mut self.without_preferred_leader,
             &mut self.reassigning,
+            &mut self.with_elr,
             &mut self.with_stray_elr,
         ] {
             set.remove_range(&first, &last);
@@ -337,12 +340,14 @@ impl Topics {
             last_known_elr: Some(Vec::new()),
             ..Default::default()
         };
-        let with_elr = self.partitions.range(from..=to).filter(|(_, it)| it.has_elr());
+        let keys = self.with_elr.from(from).take_while(|key| **key <= to);
+        let with_elr = keys.filter_map(|key| Some((key, self.partitions.get(key)?)));
         let cleared: Result<Vec<_>, _> =
             with_elr.map(|(key, old)| old.merge(&change).map(|new| (*key, new))).collect();
         for (key, new) in cleared? {
             // No other index depends on the ELR.
             self.partitions.insert(key, new);
+            self.with_elr.set(key, false);
             self.with_stray_elr.set(key, false);
         }
         Ok(())
@@ -387,6 +392,7 @@ impl Topics {
         flag(&mut self.leaderless, |it| it.leader().is_none());
         flag(&mut self.without_preferred_leader, |it| !it.has_preferred_leader());
         flag(&mut self.reassigning, Partition::is_reassigning);
+        flag(&mut self.with_elr, Partition::has_elr);
         flag(&mut self.with_stray_elr, Partition::has_stray_elr);
     }
 
