@@ -1,7 +1,10 @@
 mod append;
 mod internal;
 mod migration;
+mod overload;
 mod steps;
+
+pub use overload::{UNCOMMITTED_BYTES_MAX, UNCOMMITTED_RECORDS_MAX};
 
 use crate::access::{Access, refusal};
 use crate::activation::activate;
@@ -36,16 +39,6 @@ use quorate_protocol::{
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
-
-/// With this many uncommitted records, users' requests are refused until the other voters have caught up. Each request
-/// waits for its commit, but a client can leave and send the next one.
-pub const UNCOMMITTED_RECORDS_MAX: Offset = 25 * MAX_RECORDS_PER_USER_OP as Offset;
-/// The same limit in bytes, because one record may have 100 KB. The leader needs about twice as much memory for them.
-pub const UNCOMMITTED_BYTES_MAX: usize = 32 << 20;
-/// The same for responses that wait for a commit. A request without records of its own waits too, and is kept meanwhile.
-const WAITING_REPLIES_MAX: usize = 5_000;
-/// The same in bytes. The response to a CreateTopics of 84 KB can have 12 MB.
-const REPLY_BYTES_MAX: usize = 100 << 20;
 
 /// The controller as a state machine: it takes events and returns actions, without a clock or disk.
 pub struct Controller {
@@ -296,7 +289,9 @@ impl Controller {
             Ok(None) if client_timeout(&request).is_some_and(|patience| waited >= patience) => {
                 self.refuse(step, token, version, &request, ErrorCode::RequestTimedOut)
             }
-            Ok(None) if self.is_far_ahead(step) && !effect(&request).is_of_broker() => {
+            Ok(None)
+                if !effect(&request).is_of_broker() && self.is_too_far_ahead(step, &context) =>
+            {
                 self.refuse(step, token, version, &request, ErrorCode::RequestTimedOut)
             }
             Ok(None) => {
@@ -307,14 +302,6 @@ impl Controller {
                 self.fail(step, token, version, &request, ErrorCode::UnknownServerError, &why)
             }
         }
-    }
-
-    fn is_far_ahead(&self, step: &Step<'_>) -> bool {
-        let uncommitted = step.next_offset - self.timeline.committed_offset();
-        let is_large = self.uncommitted_bytes() >= UNCOMMITTED_BYTES_MAX
-            || self.timeline.waiting_replies() >= WAITING_REPLIES_MAX
-            || self.timeline.reply_bytes() >= REPLY_BYTES_MAX;
-        self.is_active() && (is_large || uncommitted >= UNCOMMITTED_RECORDS_MAX)
     }
 
     /// Responds to a valid request that cannot be carried out. Its draft is dropped.
