@@ -1,4 +1,5 @@
 //! A replay is paced by the number of records. So a record that changes nothing must be cheap.
+#![allow(clippy::disallowed_types, reason = "this test measures time")]
 
 use quorate_base::Uuid;
 use quorate_metadata::Image;
