@@ -101,6 +101,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} reports a broker that does not follow the metadata."
           runbook: docs/guide/monitor.md#quoratebrokerstuck
+      - alert: QuorateChangesRefused
+        expr: 'quorate_incident_active{job="quorate",kind="changes_refused"} == 1'
+        for: 1m
+        labels: { severity: warn }
+        annotations:
+          summary: "{{ $labels.instance }} refuses changes, because too much waits for a commit."
+          runbook: docs/guide/monitor.md#quoratechangesrefused
       - alert: QuorateClocksDiffer
         expr: 'abs(quorate_clock_ahead_of_leader_seconds{job="quorate"}) > 1'
         for: 5m

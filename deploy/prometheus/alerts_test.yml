@@ -554,6 +554,7 @@ tests:
       - { series: 'quorate_certificate_expiry_timestamp_seconds{cluster="main",instance="c2",job="quorate"}', values: '86400+0x21' }
       - { series: 'quorate_incident_active{cluster="main",instance="c1",job="quorate",kind="broker_rejected"}', values: '0+0x10 1+0x10' }
       - { series: 'quorate_incident_active{cluster="main",instance="c1",job="quorate",kind="broker_stuck"}', values: '0+0x10 1+0x10' }
+      - { series: 'quorate_incident_active{cluster="main",instance="c1",job="quorate",kind="changes_refused"}', values: '0+0x10 1+0x10' }
     alert_rule_test:
       - alertname: QuorateSecondQuorum
         eval_time: 8m
@@ -635,6 +636,16 @@ tests:
             exp_annotations:
               summary: 'c1 reports a broker that does not follow the metadata.'
               runbook: docs/guide/monitor.md#quoratebrokerstuck
+      - alertname: QuorateChangesRefused
+        eval_time: 8m
+        exp_alerts: []
+      - alertname: QuorateChangesRefused
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: { cluster: 'main', instance: 'c1', job: 'quorate', kind: 'changes_refused', severity: 'warn' }
+            exp_annotations:
+              summary: 'c1 refuses changes, because too much waits for a commit.'
+              runbook: docs/guide/monitor.md#quoratechangesrefused
   - name: replicas are missing
     interval: 1m
     input_series:

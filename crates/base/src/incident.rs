@@ -35,6 +35,8 @@ pub enum Incident {
     BrokerRejected,
     /// A broker sends heartbeats, but applies no more metadata.
     BrokerStuck,
+    /// The leader refuses changes, because too much waits for a commit.
+    ChangesRefused,
     /// A dynamic setting names a key or trust store that this controller does not use.
     StoreIgnored,
     /// The last snapshot could not be written, so the log grows.
@@ -51,7 +53,7 @@ pub enum Incident {
 
 impl Incident {
     /// All kinds, the most urgent first.
-    pub const ALL: [Incident; 14] = [
+    pub const ALL: [Incident; 15] = [
         Incident::SecondQuorum,
         Incident::NoLeader,
         Incident::DuplicateNode,
@@ -60,6 +62,7 @@ impl Incident {
         Incident::UncleanElection,
         Incident::BrokerRejected,
         Incident::BrokerStuck,
+        Incident::ChangesRefused,
         Incident::StoreIgnored,
         Incident::SnapshotFails,
         Incident::BalancerFails,
@@ -93,6 +96,7 @@ impl Incident {
                 ("certificate_expires", "A certificate or credential expires")
             }
             Incident::BrokerStuck => ("broker_stuck", "A broker does not follow the metadata"),
+            Incident::ChangesRefused => ("changes_refused", "Too many changes wait for a commit"),
             Incident::SnapshotFails => ("snapshot_fails", "A snapshot cannot be written"),
             Incident::BalancerFails => ("balancer_fails", "The balancer does not run"),
             Incident::StoreIgnored => ("store_ignored", "A key or trust store is not used"),

@@ -4,8 +4,6 @@ mod migration;
 mod overload;
 mod steps;
 
-pub use overload::{UNCOMMITTED_BYTES_MAX, UNCOMMITTED_RECORDS_MAX};
-
 use crate::access::{Access, refusal};
 use crate::activation::activate;
 use crate::apis::{Handler, client_timeout, effect, handler};
@@ -25,8 +23,8 @@ use crate::size::fitting;
 use crate::timeline::{Reply, Timeline};
 use crate::zk_migration::must_wait_for_copy;
 use crate::{
-    ControllerConfig, Draft, Env, Heartbeats, RaftView, ReadView, RequestContext, RequestId,
-    TokenSecrets,
+    Client, ControllerConfig, Draft, Env, Heartbeats, RaftView, ReadView, RequestContext,
+    RequestId, TokenSecrets,
 };
 use crate::{MAX_RECORDS_PER_USER_OP, Unwritable, dispatch, is_read};
 use quorate_base::{Epoch, Incident, LogLevel, NodeId, Now, Offset, Prng, Time};
@@ -48,6 +46,7 @@ pub struct Controller {
     heartbeats: Heartbeats,
     /// Until then, heartbeats that have already arrived can still be handled.
     no_fencing_until: Time,
+    next_overload_report: Time,
     periodic: Periodic,
     backlog: Backlog,
     /// The epoch in which this node is the active controller.
@@ -87,6 +86,7 @@ impl Controller {
             timeline: Timeline::new(),
             heartbeats,
             no_fencing_until: Time::ZERO,
+            next_overload_report: Time::ZERO,
             periodic: Periodic::default(),
             backlog: Backlog::default(),
             active: None,
@@ -148,7 +148,7 @@ impl Controller {
 
     /// An upper bound for the size of its decisions that are not committed.
     pub fn uncommitted_bytes(&self) -> usize {
-        self.timeline.uncommitted_bytes()
+        self.timeline.loads().total().record_bytes
     }
 
     /// How many steps it has made.
@@ -292,6 +292,7 @@ impl Controller {
             Ok(None)
                 if !effect(&request).is_of_broker() && self.is_too_far_ahead(step, &context) =>
             {
+                self.report_overload(step);
                 self.refuse(step, token, version, &request, ErrorCode::RequestTimedOut)
             }
             Ok(None) => {
@@ -372,14 +373,16 @@ impl Controller {
         if !is_whole && !effect(&request).is_of_broker() {
             return self.refuse(step, token, version, &request, ErrorCode::PolicyViolation);
         }
+        let client = (!effect(&request).is_of_broker()).then(|| Client::of(&context));
         if let Some((level, validate_only)) = decided.kraft_version {
             // Raft may refuse, and then no level may change. So the other levels are decided again after its response.
             let again = (!draft.is_empty()).then_some(context);
-            let reply = Reply { token, api_version: version, request, response: decided.response };
+            let reply =
+                Reply { token, client, api_version: version, request, response: decided.response };
             self.awaiting_raft.insert(token, (reply, again));
             return step.actions.push(Action::UpgradeKraftVersion { token, level, validate_only });
         }
-        self.append(step, draft);
+        self.append_for(step, draft, client.as_ref());
         self.end_outdated_shutdown(&request);
         if let Some(refused) = &decided.refused
             && let ControllerRequest::BrokerRegistration(request) = &request
@@ -398,7 +401,8 @@ impl Controller {
                 | ControllerRequest::UnregisterController(_)
                 | ControllerRequest::ControllerRegistration(_)
         );
-        let reply = Reply { token, api_version: version, request, response: decided.response };
+        let reply =
+            Reply { token, client, api_version: version, request, response: decided.response };
         self.reply(step, reply);
         if may_need_registration {
             self.register_self(step);

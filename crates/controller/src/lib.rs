@@ -27,6 +27,7 @@ mod fast_fencing;
 mod heartbeats;
 mod impostor;
 mod leaving;
+mod load;
 mod lockout;
 mod mutation_quota;
 mod new_partitions;
@@ -53,7 +54,7 @@ pub use apis::{Effect, Handler, cluster_operation, effect, handler, is_forwardab
 pub use authorize::{AuthorizerConfig, authorize};
 pub use backlog::{BacklogSize, STEPS_IN_FLIGHT_MAX, StepCount};
 pub use config::{ControllerConfig, OwnRegistration};
-pub use controller::{Controller, UNCOMMITTED_BYTES_MAX, UNCOMMITTED_RECORDS_MAX};
+pub use controller::Controller;
 pub use decide::controllers::is_replaced;
 pub use decide::quotas::hosts_to_look_up;
 pub use draft::{Draft, MAX_RECORDS_PER_BATCH, MAX_RECORDS_PER_USER_OP, Savepoint, Unwritable};
@@ -62,6 +63,7 @@ pub use event::{Action, Event};
 pub use fast_fencing::{FencingResults, fast_fencing};
 pub use heartbeats::Heartbeats;
 pub use impostor::is_from_controller;
+pub use load::{UNCOMMITTED_BYTES_MAX, UNCOMMITTED_RECORDS_MAX};
 pub use lockout::{OwnLogin, anonymous_warning, controllers_are_denied, protect_from_copy};
 pub use mutation_quota::{MutationLimit, MutationQuotas};
 pub use pace::PARTITIONS_PER_STEP;
@@ -71,7 +73,9 @@ pub use quorate_base::LogLevel;
 pub use quorate_config::FastFencing;
 pub use reads::{ReadView, is_read};
 pub use reference::apis_page;
-pub use request::{EnvelopeSender, Operation, Principal, RequestContext, RequestId, Resource};
+pub use request::{
+    Client, EnvelopeSender, Operation, Principal, RequestContext, RequestId, Resource,
+};
 pub use response_size::listed_bytes;
 pub use token_secrets::TokenSecrets;
 pub use zk_migration::TOPIC_SETTINGS_WITHOUT_ZOOKEEPER;

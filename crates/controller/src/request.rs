@@ -39,6 +39,40 @@ impl std::fmt::Display for Principal {
     }
 }
 
+/// Who takes turns with others, and has a share of queues and memory.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub enum Client {
+    /// An authenticated principal, from any address.
+    Principal(String),
+    /// Whoever calls from this address, where principals do not tell clients apart.
+    Address(IpAddr),
+}
+
+impl Client {
+    /// The client with this principal and address.
+    pub fn new(principal: &Principal, address: IpAddr) -> Client {
+        match *principal == Principal::anonymous() {
+            true => Client::Address(address),
+            false => Client::Principal(principal.to_string()),
+        }
+    }
+
+    /// The client to which a request is [charged](RequestContext::charged_to).
+    pub fn of(context: &RequestContext) -> Client {
+        let (principal, address) = context.charged_to();
+        Client::new(principal, address)
+    }
+}
+
+impl std::fmt::Display for Client {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Client::Principal(name) => write!(f, "{name:.200}"),
+            Client::Address(address) => write!(f, "{address}"),
+        }
+    }
+}
+
 /// The connection that sent an Envelope.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct EnvelopeSender {

@@ -1,6 +1,7 @@
-use crate::RequestId;
+use crate::load::{Charge, Load, Loads};
 use crate::response_size::listed_bytes;
 use crate::size::size_at_most;
+use crate::{Client, RequestId};
 use quorate_base::Offset;
 use quorate_metadata::{ApplyError, Image, Replayer};
 use quorate_protocol::{AnyResponse, ControllerRequest, MetadataRecord};
@@ -21,18 +22,16 @@ pub(crate) struct Timeline {
     /// One past the last record in the stable image.
     stable_offset: Offset,
     in_flight: VecDeque<InFlight>,
-    /// The sum of their bytes.
-    uncommitted_bytes: usize,
-    /// The sum of their replies.
-    waiting_replies: usize,
-    /// The sum of the [`listed_bytes`] of those replies.
-    reply_bytes: usize,
+    /// The sums of their records and replies.
+    loads: Loads,
     latest: Replayer,
 }
 
 /// A response that waits until records are committed.
 pub(crate) struct Reply {
     pub(crate) token: RequestId,
+    /// `None` for a broker.
+    pub(crate) client: Option<Client>,
     /// Version of request and response.
     pub(crate) api_version: i16,
     /// Kept to build an error response if leadership is lost.
@@ -43,11 +42,10 @@ pub(crate) struct Reply {
 struct InFlight {
     base_offset: Offset,
     end_offset: Offset,
-    /// An upper bound for the size of its records.
-    bytes: usize,
+    records: Charge,
     /// The state once this append is committed.
     state: Replayer,
-    replies: Vec<Reply>,
+    replies: Vec<(Reply, Charge)>,
 }
 
 impl Timeline {
@@ -58,9 +56,7 @@ impl Timeline {
             committed_offset: 0,
             stable_offset: 0,
             in_flight: VecDeque::new(),
-            uncommitted_bytes: 0,
-            waiting_replies: 0,
-            reply_bytes: 0,
+            loads: Loads::default(),
             latest: empty,
         }
     }
@@ -95,9 +91,9 @@ impl Timeline {
         &self.latest
     }
 
-    /// An upper bound for the size of the records that are not committed.
-    pub(crate) fn uncommitted_bytes(&self) -> usize {
-        self.uncommitted_bytes
+    /// What waits for a commit.
+    pub(crate) fn loads(&self) -> &Loads {
+        &self.loads
     }
 
     /// Adds a decided append, with the state at its end.
@@ -106,18 +102,19 @@ impl Timeline {
         base_offset: Offset,
         records: &[(MetadataRecord, i16)],
         state: Replayer,
+        client: Option<Client>,
     ) {
         assert!(!records.is_empty(), "an append has records");
         let last_end = self.end_offset();
         assert!(base_offset >= last_end, "append at {base_offset} before the end {last_end}");
         self.latest = state.clone();
         let end_offset = base_offset + records.len() as Offset;
-        let bytes = records.iter().map(|(record, _)| size_at_most(record)).sum();
-        self.uncommitted_bytes += bytes;
+        let record_bytes = records.iter().map(|(record, _)| size_at_most(record)).sum();
+        let load = Load { records: records.len(), record_bytes, ..Load::default() };
         self.in_flight.push_back(InFlight {
             base_offset,
             end_offset,
-            bytes,
+            records: self.loads.charge(client, load),
             state,
             replies: Vec::new(),
         });
@@ -128,9 +125,10 @@ impl Timeline {
     pub(crate) fn reply(&mut self, reply: Reply) -> Option<Reply> {
         match self.in_flight.back_mut() {
             Some(last) => {
-                self.reply_bytes += listed_bytes(&reply.response);
-                last.replies.push(reply);
-                self.waiting_replies += 1;
+                let reply_bytes = listed_bytes(&reply.response);
+                let load = Load { replies: 1, reply_bytes, ..Load::default() };
+                let charge = self.loads.charge(reply.client.clone(), load);
+                last.replies.push((reply, charge));
                 None
             }
             None => Some(reply),
@@ -140,21 +138,10 @@ impl Timeline {
     /// Drops the response to a client that has left. Its request no longer counts against any memory budget.
     pub(crate) fn cancel(&mut self, token: RequestId) {
         for append in &mut self.in_flight {
-            for reply in append.replies.extract_if(.., |it| it.token == token) {
-                self.waiting_replies -= 1;
-                self.reply_bytes -= listed_bytes(&reply.response);
+            for (_, charge) in append.replies.extract_if(.., |(it, _)| it.token == token) {
+                self.loads.release(charge);
             }
         }
-    }
-
-    /// How many responses wait for a commit.
-    pub(crate) fn waiting_replies(&self) -> usize {
-        self.waiting_replies
-    }
-
-    /// The approximate memory of the responses that wait for a commit.
-    pub(crate) fn reply_bytes(&self) -> usize {
-        self.reply_bytes
     }
 
     /// Everything before `end_offset` is committed. Returns the responses that waited for it.
@@ -162,11 +149,11 @@ impl Timeline {
         let mut replies = Vec::new();
         while let Some(done) = self.in_flight.pop_front_if(|it| it.end_offset <= end_offset) {
             self.committed = done.state;
-            self.uncommitted_bytes -= done.bytes;
-            self.waiting_replies -= done.replies.len();
-            self.reply_bytes -=
-                done.replies.iter().map(|it| listed_bytes(&it.response)).sum::<usize>();
-            replies.extend(done.replies);
+            self.loads.release(done.records);
+            for (reply, charge) in done.replies {
+                self.loads.release(charge);
+                replies.push(reply);
+            }
         }
         if let Some(next) = self.in_flight.front() {
             assert!(end_offset <= next.base_offset, "committed {end_offset} inside an append");
@@ -206,8 +193,8 @@ impl Timeline {
     /// Leadership is lost: drops all uncommitted states, and returns the responses that waited for them.
     pub(crate) fn resign(&mut self) -> Vec<Reply> {
         self.latest = self.committed.clone();
-        (self.uncommitted_bytes, self.waiting_replies, self.reply_bytes) = (0, 0, 0);
-        self.in_flight.drain(..).flat_map(|it| it.replies).collect()
+        self.loads = Loads::default();
+        self.in_flight.drain(..).flat_map(|it| it.replies).map(|(reply, _)| reply).collect()
     }
 
     fn advance(&mut self, end_offset: Offset) {

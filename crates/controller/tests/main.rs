@@ -22,6 +22,7 @@ mod kafka_decisions;
 mod lifecycle;
 mod lockout;
 mod old_voters;
+mod overload;
 mod partition_change;
 mod partitions;
 mod quotas;

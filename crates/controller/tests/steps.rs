@@ -321,7 +321,7 @@ fn election_for_all_topics_is_limited() {
 fn users_wait_while_too_much_is_uncommitted() {
     let mut world = large::world(&image(), STEP);
     // The log has grown, and no other voter has followed.
-    world.end += UNCOMMITTED_RECORDS_MAX;
+    world.end += 2 * UNCOMMITTED_RECORDS_MAX;
     let user = world.send(large::reassign(0, 0, vec![1]));
     let Some(AnyResponse::AlterPartitionReassignments(response)) = world.answers.remove(&user)
     else {
@@ -498,31 +498,4 @@ fn large_responses_do_not_pile_up() {
     assert!(!world.answers.contains_key(&next), "it takes the place of the client that has left");
     world.commit();
     world.create_topic("later", &[11]);
-}
-
-#[test]
-fn user_does_not_use_up_the_administrators_room() {
-    use quorate_controller::{AuthorizerConfig, ControllerConfig, Principal, RequestContext};
-    let super_users = vec![Principal::user("admin"), RequestContext::internal(0).principal];
-    let authorizer = Some(AuthorizerConfig { super_users, ..Default::default() });
-    let mut world = World::active_with(ControllerConfig { authorizer, ..crate::world::config(21) });
-    world.send(crate::world::broker(11).into());
-    let mut tokens = 1_000..20_000;
-    let mut fill = |user| {
-        let waits = |token: &u64| {
-            let context = RequestContext {
-                principal: Principal::user(user),
-                received_at: world.now.time,
-                ..RequestContext::internal(1)
-            };
-            world.step(Event::Request {
-                token: *token,
-                context,
-                request: IncrementalAlterConfigsRequest::default().into(),
-            });
-            !world.answers.contains_key(token)
-        };
-        tokens.by_ref().take_while(waits).count()
-    };
-    assert_eq!([fill("alice"), fill("admin")], [4_999, 5_000]);
 }

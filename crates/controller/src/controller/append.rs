@@ -5,14 +5,24 @@ use crate::draft::BYTES_PER_APPEND_MAX;
 use crate::event::Action;
 use crate::size::fitting;
 use crate::timeline::Timeline;
-use crate::{Draft, LogLevel, Unwritable, operator_log};
+use crate::{Client, Draft, LogLevel, Unwritable, operator_log};
 use quorate_base::Offset;
 use quorate_metadata::Replayer;
 use quorate_protocol::MetadataRecord;
 
 impl Controller {
+    /// Appends a decision that no user has requested.
+    pub(super) fn append(&mut self, step: &mut Step<'_>, draft: Draft) {
+        self.append_for(step, draft, None);
+    }
+
     /// Appends a decision in as many batches as needed, each with the state at its end.
-    pub(super) fn append(&mut self, step: &mut Step<'_>, mut draft: Draft) {
+    pub(super) fn append_for(
+        &mut self,
+        step: &mut Step<'_>,
+        mut draft: Draft,
+        client: Option<&Client>,
+    ) {
         for work in std::mem::take(&mut draft.pace.work) {
             self.add_work(step, &draft, work);
         }
@@ -37,7 +47,7 @@ impl Controller {
             fitting(records, self.config.max_records_per_batch, BYTES_PER_APPEND_MAX)
         };
         if fits(&records) == records.len() {
-            return step.append(&mut self.timeline, records, finished.state);
+            return step.append(&mut self.timeline, records, finished.state, client);
         }
         let (mut done, mut rest) = (0, records.into_iter());
         while rest.len() > 0 {
@@ -45,7 +55,7 @@ impl Controller {
             let records: Vec<_> = rest.by_ref().take(fits).collect();
             done += fits;
             if rest.len() == 0 {
-                return step.append(&mut self.timeline, records, finished.state);
+                return step.append(&mut self.timeline, records, finished.state, client);
             }
             let state = finished.kept_at(done).cloned().unwrap_or_else(|| {
                 // The size limit ended this append. That is rare, so the records are applied once more.
@@ -55,7 +65,7 @@ impl Controller {
                 }
                 state
             });
-            step.append(&mut self.timeline, records, state);
+            step.append(&mut self.timeline, records, state, client);
         }
     }
 }
@@ -66,8 +76,9 @@ impl Step<'_> {
         timeline: &mut Timeline,
         records: Vec<(MetadataRecord, i16)>,
         state: Replayer,
+        client: Option<&Client>,
     ) {
-        timeline.append(self.next_offset, &records, state);
+        timeline.append(self.next_offset, &records, state, client.cloned());
         self.next_offset += records.len() as Offset;
         self.actions.push(Action::Append { records });
     }

@@ -1,42 +1,61 @@
-//! Refuses the changes of users while too much waits for a commit.
+//! Refuses the changes of users while too much waits for a commit. The clients that cause the load are refused first.
 
 use super::{Controller, Step};
 use crate::env::allowed;
-use crate::{MAX_RECORDS_PER_USER_OP, Operation, RequestContext, Resource};
-use quorate_base::Offset;
+use crate::load::Load;
+use crate::{Client, Operation, RequestContext, Resource};
+use quorate_base::{Incident, LogLevel};
+use std::time::Duration;
 
-/// With this many uncommitted records, users' requests are refused until the other voters have caught up. Each request
-/// waits for its commit, but a client can leave and send the next one.
-pub const UNCOMMITTED_RECORDS_MAX: Offset = 25 * MAX_RECORDS_PER_USER_OP as Offset;
-/// The same limit in bytes, because one record may have 100 KB. The leader needs about twice as much memory for them.
-pub const UNCOMMITTED_BYTES_MAX: usize = 32 << 20;
-/// The same for responses that wait for a commit. A request without records of its own waits too, and is kept meanwhile.
-const WAITING_REPLIES_MAX: usize = 5_000;
-/// The same in bytes. The response to a CreateTopics of 84 KB can have 12 MB.
-const REPLY_BYTES_MAX: usize = 100 << 20;
-/// The limits are this many times as high for administrators, who must be able to stop the user who reaches them.
-const FOR_ADMINISTRATORS: usize = 2;
+/// A client is heavy if it takes this many percent of a limit.
+const HEAVY_PERCENT: usize = 5;
+const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 
 impl Controller {
     /// Whether this user's change has to be refused.
     pub(super) fn is_too_far_ahead(&self, step: &Step<'_>, context: &RequestContext) -> bool {
-        let uncommitted = step.next_offset - self.timeline.committed_offset();
-        let reaches = |times: usize| {
-            uncommitted >= UNCOMMITTED_RECORDS_MAX * times as Offset
-                || self.uncommitted_bytes() >= UNCOMMITTED_BYTES_MAX * times
-                || self.timeline.waiting_replies() >= WAITING_REPLIES_MAX * times
-                || self.timeline.reply_bytes() >= REPLY_BYTES_MAX * times
+        let is_heavy = || self.timeline.loads().of(&Client::of(context)).percent() >= HEAVY_PERCENT;
+        self.is_active()
+            && match self.load(step).percent() {
+                ..100 => false,
+                100..200 => is_heavy(),
+                // Many clients together get here. An administrator must be able to stop them.
+                200..300 => is_heavy() || !self.is_administrator(context),
+                _ => true,
+            }
+    }
+
+    fn load(&self, step: &Step<'_>) -> Load {
+        // This includes the records of raft.
+        let records = usize::try_from(step.next_offset - self.timeline.committed_offset());
+        Load { records: records.unwrap_or(0), ..self.timeline.loads().total() }
+    }
+
+    fn is_administrator(&self, context: &RequestContext) -> bool {
+        let image = self.timeline.stable();
+        self.config.authorizer.is_some()
+            && allowed(&self.config, image, context, Operation::Alter, &Resource::Cluster)
+    }
+
+    /// Says once a minute that changes are refused, and who causes that.
+    pub(super) fn report_overload(&mut self, step: &mut Step<'_>) {
+        if step.now.time < self.next_overload_report {
+            return;
+        }
+        self.next_overload_report = step.now.time + REPORT_INTERVAL;
+        let Load { records, record_bytes, replies, reply_bytes } = self.load(step);
+        let advice = match self.timeline.loads().heaviest() {
+            Some((client, own)) if own.percent() >= HEAVY_PERCENT => {
+                format!("The largest part comes from {client}. Slow that client down, or check")
+            }
+            _ => "No single client causes this. Check".to_owned(),
         };
-        let is_administrator = || {
-            self.config.authorizer.is_some()
-                && allowed(
-                    &self.config,
-                    self.timeline.stable(),
-                    context,
-                    Operation::Alter,
-                    &Resource::Cluster,
-                )
-        };
-        self.is_active() && reaches(1) && (reaches(FOR_ADMINISTRATORS) || !is_administrator())
+        let line = format!(
+            "refused a change with REQUEST_TIMED_OUT, because too much waits for a commit: {records} records ({} MiB) and \
+             {replies} responses ({} MiB). {advice} the disks and the network of the voters",
+            record_bytes >> 20,
+            reply_bytes >> 20,
+        );
+        step.log(LogLevel::Incident(Incident::ChangesRefused), line);
     }
 }

@@ -11,43 +11,16 @@ mod search;
 
 use super::queue::{Input, Queued};
 use quorate_base::Time;
-use quorate_controller::{
-    Handler, Operation, Principal, RequestContext, cluster_operation, handler,
-};
+use quorate_controller::{Client, Handler, Operation, cluster_operation, handler};
 use quorate_node::{Event, RequestId};
 use quorate_protocol::ControllerRequest;
 use std::collections::{HashMap, VecDeque};
-use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 /// Maximum number of other inputs in a row while client requests wait, unless the last of those was slow.
 const OTHERS_AT_MOST: usize = 16;
 /// Larger requests go to the clients' lane, whoever sends them. Quorum requests are small.
 const QUORUM_REQUEST_BYTES_MAX: usize = 64 * 1024;
-
-/// A client, as it takes turns with others.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub enum Client {
-    /// An authenticated principal, from any address.
-    Principal(String),
-    /// An address. Used for unauthenticated clients, and for all outside [`Lane::Clients`].
-    Address(IpAddr),
-}
-
-impl Client {
-    /// The client with this principal and address.
-    pub fn new(principal: &Principal, address: IpAddr) -> Client {
-        match *principal == Principal::anonymous() {
-            true => Client::Address(address),
-            false => Client::Principal(principal.to_string()),
-        }
-    }
-
-    pub(super) fn of(context: &RequestContext) -> Client {
-        let (principal, address) = context.charged_to();
-        Client::new(principal, address)
-    }
-}
 
 /// The queue for a request, from the most urgent to the least.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

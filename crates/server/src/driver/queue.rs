@@ -4,12 +4,12 @@
 //! of the process itself (synced, response received, connection closed) always enter: there are only as many as the
 //! core thread caused. [`super::lanes`] defines the order of processing.
 
-use super::lanes::{Client, Lane, Lanes};
+use super::lanes::{Lane, Lanes};
 use super::shares::Shares;
 use crate::audit::RecordRange;
 use crate::net::frame::FrameMemory;
 use quorate_base::{Epoch, NodeId, Time};
-use quorate_controller::RequestContext;
+use quorate_controller::{Client, RequestContext};
 use quorate_node::{Event, RequestId};
 pub use quorate_node_io::DiskRead;
 use quorate_protocol::{AnyResponse, ControllerRequest};

@@ -1,6 +1,6 @@
 //! Limits the number of permits per client, across all of its connections.
 
-use super::lanes::Client;
+use quorate_controller::Client;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};

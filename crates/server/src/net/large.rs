@@ -1,8 +1,8 @@
 //! Work on large requests and responses. Parsing hundreds of thousands of elements takes a good part of a second.
 //! Meanwhile the socket threads serve other connections, above all those of other controllers.
 
-use crate::driver::lanes::Client;
 use crate::driver::shares::Shares;
+use quorate_controller::Client;
 use tokio::sync::Semaphore;
 
 /// Smaller requests are handled at once. Those of controllers are smaller.

@@ -3,8 +3,7 @@
 
 use super::large::LargeWork;
 use super::questions::Questions;
-use crate::driver::lanes::Client;
-use quorate_controller::{ReadView, RequestContext, is_read};
+use quorate_controller::{Client, ReadView, RequestContext, is_read};
 use quorate_protocol::{AnyResponse, ControllerRequest};
 use std::sync::Arc;
 use std::time::Duration;

@@ -6,9 +6,8 @@
 
 use super::members::Members;
 use super::memory::{Holder, Trust};
-use crate::driver::lanes::Client;
 use crate::driver::shares::Shares;
-use quorate_controller::Principal;
+use quorate_controller::{Client, Principal};
 use std::io;
 use std::net::IpAddr;
 use std::pin::Pin;
