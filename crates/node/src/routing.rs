@@ -40,22 +40,20 @@ impl Node {
             RaftAction::Respond { token, response } => {
                 out.push(Action::Respond { token: token.0, response })
             }
-            RaftAction::RespondFetch { token, mut response, read } => {
-                match self.tail.read(read.from, read.end, read.max_bytes as usize) {
-                    Some(bytes) => {
-                        set_records(&mut response, bytes);
-                        let response = AnyResponse::Fetch(response);
-                        out.push(Action::Respond { token: token.0, response });
-                    }
-                    None => out.push(Action::RespondFetchFromLog {
-                        token: token.0,
-                        response,
-                        from: read.from,
-                        end: read.end,
-                        max_bytes: read.max_bytes,
-                    }),
+            RaftAction::RespondFetch { token, mut response, read } => match self.tail.read(read) {
+                Some(bytes) => {
+                    set_records(&mut response, bytes);
+                    let response = AnyResponse::Fetch(response);
+                    out.push(Action::Respond { token: token.0, response });
                 }
-            }
+                None => out.push(Action::RespondFetchFromLog {
+                    token: token.0,
+                    response,
+                    from: read.from,
+                    end: read.end,
+                    max_bytes: read.max_bytes,
+                }),
+            },
             RaftAction::RespondSnapshotChunk { token, response, read } => {
                 out.push(Action::RespondSnapshotChunk {
                     token: token.0,

@@ -4,11 +4,14 @@
 use crate::action::LogAppend;
 use bytes::{Bytes, BytesMut};
 use quorate_base::Offset;
+use quorate_raft::LogRead;
 use std::collections::VecDeque;
 
 /// The maximum number of bytes that are copied into one response; the client then fetches again. The core thread
 /// copies them, and each response keeps its copy until its client has read it.
 const COPY_MAX: usize = 256 * 1024;
+/// The same for a voter. It syncs each response before its next fetch, so this limits how fast the quorum commits.
+const VOTER_COPY_MAX: usize = 1024 * 1024;
 
 /// A contiguous run of batches that ends where the log ends.
 #[derive(Debug)]
@@ -75,10 +78,12 @@ impl LogTail {
 
     /// Whole batches from the one that contains `from`, before `end`, of about `max_bytes` but at least one. `None` if
     /// the tail starts after `from`.
-    pub fn read(&self, from: Offset, end: Offset, max_bytes: usize) -> Option<Bytes> {
+    pub fn read(&self, read: LogRead) -> Option<Bytes> {
+        let LogRead { from, end, max_bytes, is_for_voter } = read;
         let mut chosen = self.from(from)?.take_while(|batch| batch.end_offset <= end).peekable();
         let first = chosen.next()?;
-        let max_bytes = max_bytes.min(COPY_MAX);
+        let copy_max = if is_for_voter { VOTER_COPY_MAX } else { COPY_MAX };
+        let max_bytes = copy_max.min(max_bytes as usize);
         if chosen.peek().is_none_or(|next| first.bytes.len() + next.bytes.len() > max_bytes) {
             return Some(first.bytes.clone());
         }
@@ -116,6 +121,10 @@ mod tests {
         }
     }
 
+    fn part(from: Offset, end: Offset, max_bytes: u32) -> LogRead {
+        LogRead { from, end, max_bytes, is_for_voter: false }
+    }
+
     fn tail() -> LogTail {
         let mut tail = LogTail::new(10, 1000);
         tail.push(batch(10, 12, b"aa"), 0);
@@ -127,12 +136,12 @@ mod tests {
     #[test]
     fn reads_whole_batches_and_at_least_one() {
         let tail = tail();
-        assert_eq!(tail.read(10, 16, 100).as_deref(), Some(&b"aabbbc"[..]));
-        assert_eq!(tail.read(11, 16, 5).as_deref(), Some(&b"aabbb"[..]));
-        assert_eq!(tail.read(13, 16, 1).as_deref(), Some(&b"bbb"[..]));
-        assert_eq!(tail.read(10, 15, 100).as_deref(), Some(&b"aabbb"[..]));
-        assert_eq!(tail.read(9, 16, 100), None);
-        assert_eq!(tail.read(16, 16, 100), None);
+        assert_eq!(tail.read(part(10, 16, 100)).as_deref(), Some(&b"aabbbc"[..]));
+        assert_eq!(tail.read(part(11, 16, 5)).as_deref(), Some(&b"aabbb"[..]));
+        assert_eq!(tail.read(part(13, 16, 1)).as_deref(), Some(&b"bbb"[..]));
+        assert_eq!(tail.read(part(10, 15, 100)).as_deref(), Some(&b"aabbb"[..]));
+        assert_eq!(tail.read(part(9, 16, 100)), None);
+        assert_eq!(tail.read(part(16, 16, 100)), None);
     }
 
     #[test]
@@ -140,7 +149,7 @@ mod tests {
         let (mut tail, bytes) = (tail(), Bytes::from(vec![0; COPY_MAX]));
         tail.push(LogAppend { bytes: bytes.clone(), ..batch(16, 17, b"") }, 0);
         tail.push(batch(17, 18, b"d"), 0);
-        assert_eq!(tail.read(16, 18, 8 << 20).map(|it| it.as_ptr()), Some(bytes.as_ptr()));
+        assert_eq!(tail.read(part(16, 18, 8 << 20)).map(|it| it.as_ptr()), Some(bytes.as_ptr()));
     }
 
     #[test]

@@ -164,6 +164,8 @@ pub struct LogRead {
     pub max_bytes: u32,
     /// The end of the log when the response was decided.
     pub end: Offset,
+    /// Commits wait for this reader.
+    pub is_for_voter: bool,
 }
 
 /// A slice of a snapshot file, not aligned to batches.

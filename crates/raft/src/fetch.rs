@@ -309,7 +309,11 @@ impl AsLeader<'_> {
                 {
                     self.allow_time_for_response(cx.now.time, voter.id, extra);
                 }
-                read = Some(LogRead { from: offset, max_bytes, end: self.end_for_fetches() });
+                let is_for_voter = requested.replica.is_some_and(|it| {
+                    self.voters().contains(it) && self.passes.allows(it.id, requested.pass)
+                });
+                let end = self.end_for_fetches();
+                read = Some(LogRead { from: offset, max_bytes, end, is_for_voter });
             }
             Decision::Nothing => {}
         }

@@ -332,7 +332,7 @@ fn broker_finds_the_leader_by_its_first_fetch() {
     assert_eq!(fetch_response(only(&actions)).1.node_endpoints, []);
 
     let (response, read) = single.fetched(Fetch::by(5, 1, 0, 0));
-    assert_eq!(read, Some(LogRead { from: 0, max_bytes: 8_388_608, end: 1 }));
+    assert_eq!(read, Some(LogRead { from: 0, max_bytes: 8_388_608, end: 1, is_for_voter: false }));
     assert_eq!(response.responses[0].partitions[0].high_watermark, 1);
     assert_eq!(response.responses[0].partitions[0].error_code, 0);
 }
@@ -368,7 +368,10 @@ fn commit_completes_parked_fetches() {
     let answers: Vec<_> = actions[1..].iter().map(fetch_response).collect();
     assert_eq!(answers.iter().map(|a| a.0).collect::<Vec<_>>(), vec![first, second]);
     for (_, response, read) in answers {
-        assert_eq!(read, Some(LogRead { from: 1, max_bytes: 8_388_608, end: 3 }));
+        assert_eq!(
+            read,
+            Some(LogRead { from: 1, max_bytes: 8_388_608, end: 3, is_for_voter: false })
+        );
         assert_eq!(response.responses[0].partitions[0].high_watermark, 3);
     }
 }
