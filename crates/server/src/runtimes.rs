@@ -14,6 +14,8 @@ const LISTENER_BLOCKING_THREADS: usize = 24;
 const PEER_BLOCKING_THREADS: usize = 4;
 /// Threads that build pages for metrics and the console, compare and hash metadata, and check files.
 const HTTP_BLOCKING_THREADS: usize = 8;
+/// Tokio ends a blocking thread that is idle for ten seconds.
+const SPARE_THREAD_INTERVAL: Duration = Duration::from_secs(4);
 
 /// The runtimes of all sockets.
 pub struct Runtimes {
@@ -38,12 +40,16 @@ impl Runtimes {
                 .enable_all()
                 .build()
         };
-        Ok(Runtimes {
+        let all = Runtimes {
             listeners: start("quorate-net", LISTENER_THREADS, LISTENER_BLOCKING_THREADS)?,
             peers: start("quorate-peers", 1, PEER_BLOCKING_THREADS)?,
             http: start("quorate-http", 1, HTTP_BLOCKING_THREADS)?,
             signals: start("quorate-signals", 1, 2)?,
-        })
+        };
+        for runtime in [&all.listeners, &all.peers, &all.http] {
+            runtime.spawn(keep_spare_thread());
+        }
+        Ok(all)
     }
 
     /// Gives open client connections `last_responses` to finish, and ends. Never waits for a thread that hangs.
@@ -54,4 +60,24 @@ impl Runtimes {
         self.http.shutdown_background();
         self.signals
     }
+}
+
+/// If the system refuses a new thread, tokio queues blocking work for those that it has. If it has none, it panics.
+async fn keep_spare_thread() {
+    loop {
+        // In a task of its own, because this may panic too.
+        let _ = tokio::spawn(async { tokio::task::spawn_blocking(|| ()).await }).await;
+        tokio::time::sleep(SPARE_THREAD_INTERVAL).await;
+    }
+}
+
+#[cfg(all(test, target_os = "linux"))]
+#[test]
+fn idle_runtime_has_a_thread_for_logins() {
+    let _runtimes = Runtimes::start().unwrap();
+    quorate_testkit::wait_for("a spare thread", || {
+        let threads = std::fs::read_dir("/proc/self/task").unwrap().flatten();
+        let names = threads.flat_map(|it| std::fs::read_to_string(it.path().join("comm")));
+        (names.filter(|it| it == "quorate-net\n").count() > LISTENER_THREADS).then_some(())
+    });
 }
