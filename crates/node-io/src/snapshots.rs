@@ -39,7 +39,12 @@ pub enum InstallError {
     /// It was not received correctly and has been deleted. The node keeps working without it.
     Rejected(String),
     /// It is complete and ahead of the log, but cannot be loaded. The node has to stop.
-    Unreadable(String),
+    Unreadable {
+        /// What has failed.
+        why: String,
+        /// From [`quorate_storage::StorageError::exit_code`]: a service manager restarts the node if the error may pass.
+        exit_code: i32,
+    },
 }
 
 impl SnapshotManager {
@@ -121,7 +126,7 @@ impl SnapshotManager {
             .map_err(InstallError::Rejected)?;
         load_snapshot(&self.snapshots, id).map_err(|error| {
             let why = format!("the leader's snapshot at {id} cannot be loaded: {error}");
-            InstallError::Unreadable(why)
+            InstallError::Unreadable { why, exit_code: error.exit_code() }
         })
     }
 

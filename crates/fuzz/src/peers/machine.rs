@@ -330,7 +330,7 @@ impl NodeUnderTest {
             Err(InstallError::Rejected(why)) => {
                 self.news.push_back(Event::SnapshotRejected { id, why });
             }
-            Err(InstallError::Unreadable(why)) => panic!("a peer's snapshot ends it: {why}"),
+            Err(InstallError::Unreadable { why, .. }) => panic!("a peer's snapshot ends it: {why}"),
         }
     }
 }

@@ -234,7 +234,7 @@ impl Worker {
             Err(InstallError::Rejected(why)) => {
                 self.core.tell(Event::SnapshotRejected { id, why });
             }
-            Err(InstallError::Unreadable(why)) => self.core.fail(why, 3),
+            Err(InstallError::Unreadable { why, exit_code }) => self.core.fail(why, exit_code),
         }
     }
 

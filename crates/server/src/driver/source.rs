@@ -72,14 +72,20 @@ impl DiskSource {
         let error = result.as_ref().err().and_then(|it| it.get_ref()?.downcast_ref());
         if let Some(damage) = error.and_then(as_damage) {
             self.disk.report_damage(damage);
-        } else if let Some(StorageError::Io { source, .. }) = error
-            && source.raw_os_error().is_some()
-            && source.kind() != io::ErrorKind::NotFound
-        {
+        } else if result.as_ref().is_err_and(is_disk_failure) {
             self.telemetry.has_read_failed.store(true, Relaxed);
         }
         result
     }
+}
+
+/// Whether the system could not read a file that exists. Its content may be intact.
+pub(super) fn is_disk_failure(error: &io::Error) -> bool {
+    let Some(StorageError::Io { source, .. }) = error.get_ref().and_then(|it| it.downcast_ref())
+    else {
+        return false;
+    };
+    source.raw_os_error().is_some() && source.kind() != io::ErrorKind::NotFound
 }
 
 impl LogSource for DiskSource {

@@ -234,7 +234,7 @@ impl World {
                 self.assert_disk_ails(id, "while it receives a snapshot", &why);
                 return self.tell(id, Event::SnapshotRejected { id: snapshot, why });
             }
-            Err(InstallError::Unreadable(why)) => panic!("c{id}: {why}"),
+            Err(InstallError::Unreadable { why, .. }) => panic!("c{id}: {why}"),
         };
         process.rejected_snapshots = 0;
         process.generation += 1;
