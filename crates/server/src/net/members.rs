@@ -147,11 +147,14 @@ impl Members {
         }
     }
 
-    /// Whether a client that claims to be this voter has its address, or the permission of the cluster's nodes.
+    /// Whether a client that claims to be this voter has its address, or the permission of the cluster's nodes. If the
+    /// configuration lists the controllers' users, it must be one of them.
     fn is_voter(&self, id: NodeId, principal: &Principal, address: IpAddr) -> bool {
-        self.voters.borrow().get(&id).is_some_and(|addresses| {
-            addresses.contains(&address) || self.acts_for_cluster(principal, address)
-        })
+        let is_listed = self.authorizer.as_ref().is_none_or(|it| it.may_be_controller(principal));
+        is_listed
+            && self.voters.borrow().get(&id).is_some_and(|addresses| {
+                addresses.contains(&address) || self.acts_for_cluster(principal, address)
+            })
     }
 
     /// The voter that calls with this client id, in Quorate or in Kafka. Any client can send it.
@@ -342,7 +345,14 @@ mod tests {
             rights: Some((rules, published)),
             ..open.clone()
         };
+        let listing = |user| {
+            let mut members = secured.clone();
+            members.authorizer.as_mut().unwrap().controllers = vec![Principal::user(user)];
+            members
+        };
         for (members, user, address, client_id, expected) in [
+            (&listing("node"), "node", VOTER, "quorate-2", Lane::Voters),
+            (&listing("controller"), "node", VOTER, "quorate-2", Lane::Raft),
             (&secured, "alice", VOTER, "quorate-2", Lane::Clients),
             (&secured, "node", ELSEWHERE, "raft-client-2", Lane::Voters),
             (&secured, "node", VOTER, "raft-client-11", Lane::Raft),
