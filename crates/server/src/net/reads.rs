@@ -39,17 +39,19 @@ impl Reads {
             |view: &Option<Arc<ReadView>>| view.as_ref().is_some_and(|it| !it.should_wait(request));
         // After this time, it responds without a leader.
         let _ = timeout(PATIENCE, views.wait_for(is_ready)).await;
-        let view = views.borrow().clone()?;
+        // A request that waits for its turn must not keep an old image in memory.
+        let newest = || views.borrow().clone();
         if let (Some(questions), Some(question)) = (&self.questions, Questions::find(request)) {
+            let view = newest()?;
             return Some(Box::pin(questions.respond(view, context, question)).await);
         }
         let report = |line: String| tracing::error!("{line}");
-        let respond = || view.respond(context, request, report);
-        Some(match request {
+        let respond = || Some(newest()?.respond(context, request, report));
+        match request {
             // These two take only microseconds.
             ControllerRequest::ApiVersions(_) | ControllerRequest::DescribeCluster(_) => respond(),
             _ => large.run_as_large(client, respond).await,
-        })
+        }
     }
 }
 
@@ -94,6 +96,23 @@ mod tests {
         };
         assert_eq!(response.error_code, 0);
         response.controller_id
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn read_that_waits_keeps_no_image() {
+        let (views, seen) = watch::channel(view(Some(1)));
+        let (reads, large) = (Reads::following(seen), LargeWork::default());
+        let context = RequestContext::internal(1);
+        let request = quorate_protocol::messages::DescribeConfigsRequest::default().into();
+        let client = || Client::of(&context);
+        let mut read = Box::pin(reads.respond(&large, client, &context, &request));
+        let earlier_read = || {
+            let mut task = std::task::Context::from_waker(std::task::Waker::noop());
+            assert!(read.as_mut().poll(&mut task).is_pending());
+            Arc::strong_count(&views.send_replace(view(Some(2))).unwrap())
+        };
+        assert_eq!(large.run_as_large(client, earlier_read).await, 1);
+        assert!(read.await.is_some());
     }
 
     /// Kafka's admin client accepts a response without a leader, and then fails for five minutes.
