@@ -29,6 +29,7 @@ mod rounds;
 pub mod security;
 mod turns;
 pub mod voter_calls;
+mod waiting_records;
 
 use crate::audit::Audit;
 use crate::driver::clock::Clock;

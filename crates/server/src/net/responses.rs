@@ -5,6 +5,7 @@
 use super::connection::CloseReason;
 use super::memory::{Holder, Ledger, Trust};
 use super::read_turns::ReadTurns;
+use super::waiting_records::WaitingRecords;
 use crate::driver::queue::Reply;
 use crate::driver::source::LogSource;
 use bytes::Bytes;
@@ -40,8 +41,7 @@ pub struct ResponseMemory {
 struct Shared {
     state: Mutex<State>,
     freed: Notify,
-    /// One permit for each byte of copied records that wait for memory.
-    copies: Semaphore,
+    waiting_records: WaitingRecords,
     voter_reads: Arc<Semaphore>,
     other_reads: Arc<Semaphore>,
     turns: ReadTurns,
@@ -174,7 +174,7 @@ impl ResponseMemory {
                 freed_bytes: 0,
             }),
             freed: Notify::new(),
-            copies: Semaphore::new(max_bytes.min(Semaphore::MAX_PERMITS)),
+            waiting_records: WaitingRecords::new(max_bytes),
             voter_reads: Arc::new(Semaphore::new(VOTER_READS)),
             other_reads: Arc::new(Semaphore::new(OTHER_READS)),
             turns: ReadTurns::default(),
@@ -218,22 +218,17 @@ impl ResponseMemory {
         }
     }
 
-    /// Waits for the memory of records that a response already has. Copies use memory meanwhile, so this fails if too many wait.
+    /// Waits for the memory of records that a response already has. They use memory meanwhile, so this fails if too many wait.
     async fn take_for_records(
         &self,
         reader: Holder,
         response: &AnyResponse,
     ) -> Result<Option<Share>, CloseReason> {
-        let size = read_bytes(response);
-        if size == 0 {
-            return Ok(None);
-        }
-        let copied = u32::try_from(copied_bytes(response)).unwrap_or(u32::MAX);
-        match self.shared.copies.try_acquire_many(copied) {
-            Ok(_counted) => Ok(Some(self.take(reader, size, size).await)),
-            Err(_) => {
-                self.take_now(reader, size).map(Some).ok_or(CloseReason::ResponseMemory(size))
-            }
+        let Some(records) = records(response).filter(|it| !it.is_empty()) else { return Ok(None) };
+        let size = records.len();
+        match self.shared.waiting_records.count(records) {
+            Some(_counted) => Ok(Some(self.take(reader, size, size).await)),
+            None => self.take_now(reader, size).map(Some).ok_or(CloseReason::ResponseMemory(size)),
         }
     }
 
@@ -272,7 +267,7 @@ impl ResponseMemory {
                 .read(source, share, reply.response.clone(), fill)
                 .await
                 .map_err(CloseReason::Write)?;
-            let size = read_bytes(&filled);
+            let size = records(&filled).map_or(0, Bytes::len);
             if share.fit(size) {
                 return Ok((filled, Some(share)));
             }
@@ -310,25 +305,14 @@ impl ResponseMemory {
     }
 }
 
-/// The size of the records that a response does not share with the node.
-fn copied_bytes(response: &AnyResponse) -> usize {
-    let AnyResponse::Fetch(fetch) = response else { return 0 };
-    let records = fetch.responses.iter().flat_map(|it| &it.partitions).flat_map(|it| &it.records);
-    records.filter(|it| it.is_unique()).map(Bytes::len).sum()
-}
-
-/// The number of bytes that were read for a response.
-fn read_bytes(response: &AnyResponse) -> usize {
+/// The part of the log or of a snapshot in a response. Raft has only one partition.
+fn records(response: &AnyResponse) -> Option<&Bytes> {
     match response {
-        AnyResponse::Fetch(it) => {
-            let partitions = it.responses.iter().flat_map(|topic| &topic.partitions);
-            partitions.filter_map(|it| it.records.as_ref()).map(Bytes::len).sum()
-        }
+        AnyResponse::Fetch(it) => it.responses.first()?.partitions.first()?.records.as_ref(),
         AnyResponse::FetchSnapshot(it) => {
-            let partitions = it.topics.iter().flat_map(|topic| &topic.partitions);
-            partitions.map(|it| it.unaligned_records.len()).sum()
+            Some(&it.topics.first()?.partitions.first()?.unaligned_records)
         }
-        _ => 0,
+        _ => None,
     }
 }
 
@@ -417,8 +401,6 @@ mod tests {
         assert_eq!([(); 4].map(|()| fetch(address(1), copy())), [Poll::Pending; 4]);
         assert_eq!(fetch(address(1), copy()), Poll::Ready(false));
         assert_eq!(fetch(address(2), copy()), Poll::Ready(true), "this one has room");
-        let of_node = copy();
-        assert_eq!(fetch(address(1), of_node.clone()), Poll::Pending);
     }
 
     /// A disk that completes a read when the test says so.
