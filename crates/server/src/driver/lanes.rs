@@ -19,6 +19,8 @@ use std::time::{Duration, Instant};
 
 /// Maximum number of other inputs in a row while client requests wait, unless the last of those was slow.
 const OTHERS_AT_MOST: usize = 16;
+/// A request is charged with at most this time. If it took longer, the whole process was probably paused.
+pub(super) const REQUEST_TIME_MAX: Duration = Duration::from_secs(1);
 /// Larger requests go to the clients' lane, whoever sends them. Quorum requests are small.
 const QUORUM_REQUEST_BYTES_MAX: usize = 64 * 1024;
 
@@ -150,7 +152,7 @@ impl Lanes {
     /// The next input that is in no lane after `last`. The previous one has been handled by `now`.
     pub(super) fn take(&mut self, now: Instant, last: Lane) -> Option<Queued> {
         if let Some((lane, since)) = self.current.take() {
-            self.count(lane, now.saturating_duration_since(since));
+            self.count(lane, now.saturating_duration_since(since).min(REQUEST_TIME_MAX));
         }
         let open = &Lane::ALL[..=last as usize];
         let mut waiting =

@@ -7,7 +7,7 @@
 //! After a slow request, they also pause while records wait for their commit. The core thread is idle while the voters sync, and each
 //! of their fetches would find it busy with the next slow request.
 
-use super::lanes::Lane;
+use super::lanes::{Lane, REQUEST_TIME_MAX};
 use std::time::{Duration, Instant};
 
 /// The longest time for which inputs have priority over a timeout that is due.
@@ -54,6 +54,7 @@ impl TimeoutTurns {
     pub(super) fn input_done(&mut self, lane: Option<Lane>, began: Instant, now: Instant) {
         self.timeout_was_last = false;
         if lane == Some(Lane::Clients) {
+            let began = now - (now - began).min(REQUEST_TIME_MAX);
             self.clients_from = now + now.saturating_duration_since(began.max(self.inputs_until));
             if now - began > SLOW_REQUEST {
                 self.commits_until = now + (now - began);
@@ -99,4 +100,18 @@ fn commits_get_as_much_time_as_a_slow_client() {
     turns.input_done(Some(Lane::Clients), at(100), at(300));
     turns.input_done(Some(Lane::Voters), at(300), at(301));
     assert_eq!([301, 500].map(|ms| turns.pause_for_commits(at(ms))), [Some(at(500)), None]);
+}
+
+#[cfg(test)]
+#[test]
+fn clients_do_not_pay_for_a_pause_of_the_process() {
+    let begin = Instant::now();
+    let [resumed, later] = [12, 13].map(|it| begin + Duration::from_secs(it));
+    let mut turns = TimeoutTurns::new(begin);
+    turns.input_done(Some(Lane::Clients), begin, resumed);
+    turns.timeout_done(later, later);
+    assert_eq!(
+        (turns.pause_for_commits(later), turns.last_lane(later)),
+        (None, Some(Lane::Clients))
+    );
 }
