@@ -289,10 +289,7 @@ impl Controller {
             Ok(None) if client_timeout(&request).is_some_and(|patience| waited >= patience) => {
                 self.refuse(step, token, version, &request, ErrorCode::RequestTimedOut)
             }
-            Ok(None)
-                if !effect(&request).is_of_broker() && self.is_too_far_ahead(step, &context) =>
-            {
-                self.report_overload(step);
+            Ok(None) if !self.admit(step, &context, &request) => {
                 self.refuse(step, token, version, &request, ErrorCode::RequestTimedOut)
             }
             Ok(None) => {

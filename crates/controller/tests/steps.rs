@@ -499,3 +499,16 @@ fn large_responses_do_not_pile_up() {
     world.commit();
     world.create_topic("later", &[11]);
 }
+
+#[test]
+fn change_that_waited_for_a_fencing_needs_room_again() {
+    let mut world = large::world(&image(), STEP);
+    world.send(want_fence(&world, 1));
+    let change = world.send(set_min_isr(None, "3"));
+    while !is_fenced(&world, 1) {
+        next_step(&mut world);
+    }
+    world.end += 2 * UNCOMMITTED_RECORDS_MAX;
+    world.step(Event::Timeout);
+    assert_eq!(world.answers[&change].error_codes(), [ErrorCode::RequestTimedOut.code()]);
+}

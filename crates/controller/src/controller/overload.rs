@@ -3,8 +3,9 @@
 use super::{Controller, Step};
 use crate::env::allowed;
 use crate::load::Load;
-use crate::{Client, Operation, RequestContext, Resource};
+use crate::{Client, Operation, RequestContext, Resource, effect};
 use quorate_base::{Incident, LogLevel};
+use quorate_protocol::ControllerRequest;
 use std::time::Duration;
 
 /// A client is heavy if it takes this many percent of a limit.
@@ -12,8 +13,21 @@ const HEAVY_PERCENT: usize = 5;
 const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 
 impl Controller {
-    /// Whether this user's change has to be refused.
-    pub(super) fn is_too_far_ahead(&self, step: &Step<'_>, context: &RequestContext) -> bool {
+    /// Whether there is room for a change now. If not, this reports that, and the caller has to refuse it.
+    pub(super) fn admit(
+        &mut self,
+        step: &mut Step<'_>,
+        context: &RequestContext,
+        request: &ControllerRequest,
+    ) -> bool {
+        let has_room = effect(request).is_of_broker() || !self.is_too_far_ahead(step, context);
+        if !has_room {
+            self.report_overload(step);
+        }
+        has_room
+    }
+
+    fn is_too_far_ahead(&self, step: &Step<'_>, context: &RequestContext) -> bool {
         let is_heavy = || self.timeline.loads().of(&Client::of(context)).percent() >= HEAVY_PERCENT;
         self.is_active()
             && match self.load(step).percent() {
@@ -38,7 +52,7 @@ impl Controller {
     }
 
     /// Says once a minute that changes are refused, and who causes that.
-    pub(super) fn report_overload(&mut self, step: &mut Step<'_>) {
+    fn report_overload(&mut self, step: &mut Step<'_>) {
         if step.now.time < self.next_overload_report {
             return;
         }

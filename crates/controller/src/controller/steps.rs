@@ -137,6 +137,13 @@ impl Controller {
             return;
         }
         if let Some(held) = self.backlog.take_held() {
+            if !self.admit(step, &held.1, &held.2) {
+                return self.refuse_waiting(
+                    step,
+                    [Waiting::Request(held)],
+                    ErrorCode::RequestTimedOut,
+                );
+            }
             if is_for_partitions(&held.2) {
                 // Its partitions have to catch up with the jobs that have begun since.
                 return self.decide_again(step, held);
