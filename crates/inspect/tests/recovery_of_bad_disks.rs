@@ -529,3 +529,19 @@ fn repeated_recovery_marks_the_voters_that_the_first_one_removed() {
     let marks = golden.each_ref().map(|it| look(it).refused_recovery);
     assert_eq!(marks, [None, Some(second.epoch), None]);
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+fn unreadable_files_are_kept_and_stop_no_recovery() {
+    let golden = three();
+    // The first cannot be read. For the second, even `stat` fails.
+    let files = [("sector", "/proc/self/mem"), ("inode", "inode")];
+    for (name, target) in files {
+        std::os::unix::fs::symlink(target, golden[0].dir.join(name)).expect("a link");
+    }
+    let found = plan(&request(&golden[..1])).expect("a plan");
+    let done = execute(&found, None, "T", 1000).expect("it recovers");
+    for (name, _) in files {
+        assert!(done.backups[0].join("__cluster_metadata-0").join(name).is_symlink(), "{name}");
+    }
+}

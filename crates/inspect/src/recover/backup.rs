@@ -74,21 +74,22 @@ fn fill(
     fs::create_dir(to.join(METADATA_DIR)).map_err(|e| fail("create", to, e))?;
     let mut files = Vec::new();
     let mut one = |from: PathBuf, name: String| -> Result<(), ExecuteError> {
-        let (bytes, sha256) =
-            copy(&from, &to.join(&name), WHOLE).map_err(|e| fail("copy", &from, e))?;
-        files.push(json!({ "file": name, "bytes": bytes, "sha256": sha256 }));
+        files.push(keep(&from, to, &name).map_err(|e| fail("copy", &from, e))?);
         Ok(())
     };
-    for name in ROOT_FILES.iter().filter(|name| root.join(name).is_file()) {
+    for name in ROOT_FILES.iter().filter(|name| may_be_file(&root.join(name))) {
         one(root.join(name), (*name).to_owned())?;
     }
     for folder in [METADATA_DIR.to_owned(), format!("{METADATA_DIR}/{REPLACED_DIR}")] {
         let (dir, copied) = (root.join(&folder), to.join(&folder));
-        let Ok(entries) = fs::read_dir(&dir) else { continue };
+        let entries = match fs::read_dir(&dir) {
+            Err(error) if is_absent(&error) => continue,
+            entries => entries.map_err(|e| fail("list", &dir, e))?,
+        };
         fs::create_dir_all(&copied).map_err(|e| fail("create", &copied, e))?;
         for entry in entries {
             let path = entry.map_err(|e| fail("list", &dir, e))?.path();
-            if path.is_file() {
+            if may_be_file(&path) {
                 let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
                 one(path, format!("{folder}/{name}"))?;
             }
@@ -106,6 +107,40 @@ fn fill(
         File::open(parent)?.sync_all()
     };
     write().map_err(|e| fail("write", &path, e))
+}
+
+fn is_absent(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
+}
+
+/// The recovery deletes what is not copied. So an error does not count as no.
+fn may_be_file(path: &Path) -> bool {
+    fs::metadata(path).map_or_else(|error| !is_absent(&error), |it| it.is_file())
+}
+
+/// Puts a file into the copy, and returns its entry for the manifest. An unreadable file is kept itself, by a hard link.
+fn keep(from: &Path, folder: &Path, name: &str) -> io::Result<Value> {
+    let to = folder.join(name);
+    let is_readable =
+        || File::open(from).and_then(|mut it| io::copy(&mut it, &mut io::sink())).is_ok();
+    let error = match copy(from, &to, WHOLE) {
+        Ok((bytes, sha256)) => {
+            return Ok(json!({ "file": name, "bytes": bytes, "sha256": sha256 }));
+        }
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied || is_readable() => {
+            return Err(error);
+        }
+        Err(error) => error,
+    };
+    // If a part of the copy remains, the link fails.
+    let _ = fs::remove_file(&to);
+    match fs::hard_link(from, &to) {
+        Ok(()) => Ok(json!({ "file": name, "unreadable": error.to_string() })),
+        Err(of_link) => Err(io::Error::other(format!(
+            "{error}. It cannot be linked into the copy either: {of_link}. Name a --backup-dir on the same file system, or \
+             recover a copy of what is readable"
+        ))),
+    }
 }
 
 fn manifest(it: &Candidate, plan: &Plan, stamp: &str, files: &[Value]) -> Value {
