@@ -183,20 +183,3 @@ fn first_address_does_not_choose_the_cluster_of_a_backup() {
     backup(&[&both]).assert_err(0, "only that one is followed");
     backup(&[&both, "--cluster-id", "cluster-A"]).assert_err(0, "only that one is followed");
 }
-
-#[test]
-fn cluster_without_a_leader_marks_no_backup() {
-    let (stale, node) = (three_with(&[], &[]), Node::dynamic(1));
-    let _one_of_three = stale[0].start();
-    wait_for("it responds", || Admin::connect(&stale[0].address).ok());
-    quorate(&["storage", "format", "-t", "another", "-c", &node.file(), "-s"]).assert_out(0, "");
-    let own = node.start();
-    let address = own.await_active();
-    let to = node.dir().with_file_name("backup");
-    let backup =
-        |from: &str| quorate(&["backup", "--once", "--to", to.to_str().unwrap(), "-b", from]);
-    // The result depends on which one responds first.
-    let first = backup(&format!("{},{address}", stale[0].address));
-    assert!(first.exit_code == 0 || first.err.contains("two clusters"), "{first:?}");
-    backup(&address).assert_out(0, "everything committed");
-}

@@ -19,18 +19,11 @@ pub fn open(
 ) -> Result<(Mirror, LiveOptions), Failure> {
     let quorums = several::find(&all.bootstrap, &all.client);
     let responds = |id: &str| quorums.iter().any(|it| it.cluster_id == id);
-    let first = all.cluster_id.as_deref().unwrap_or_default();
     match (mirrored_cluster(dir)?, args.value("cluster-id")) {
         (None, _) if quorums.len() > 1 => return Err(refusal(&quorums)),
         (None, Some(given)) if !quorums.is_empty() && !responds(given) => {
             return Err(Failure::usage(format!(
                 "--cluster-id is {given}, but a controller in --bootstrap belongs to cluster {}. Correct one of them; nothing was written",
-                quorums[0].cluster_id
-            )));
-        }
-        (None, None) if !quorums.is_empty() && !responds(first) => {
-            return Err(Failure::usage(format!(
-                "--bootstrap names controllers of two clusters: {}, and {first} without a leader. Name only one; nothing was written",
                 quorums[0].cluster_id
             )));
         }
