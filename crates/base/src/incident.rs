@@ -39,7 +39,7 @@ pub enum Incident {
     ChangesRefused,
     /// A dynamic setting names a key or trust store that this controller does not use.
     StoreIgnored,
-    /// The last snapshot could not be written, so the log grows.
+    /// The last snapshot could not be written, or old ones could not be deleted. So the log grows.
     SnapshotFails,
     /// This controller should run the balancer, but that does not start, or ends at once.
     BalancerFails,
@@ -97,7 +97,9 @@ impl Incident {
             }
             Incident::BrokerStuck => ("broker_stuck", "A broker does not follow the metadata"),
             Incident::ChangesRefused => ("changes_refused", "Too many changes wait for a commit"),
-            Incident::SnapshotFails => ("snapshot_fails", "A snapshot cannot be written"),
+            Incident::SnapshotFails => {
+                ("snapshot_fails", "A snapshot cannot be written or deleted")
+            }
             Incident::BalancerFails => ("balancer_fails", "The balancer does not run"),
             Incident::StoreIgnored => ("store_ignored", "A key or trust store is not used"),
             Incident::ClocksDiffer => ("clocks_differ", "Clocks differ"),

@@ -1,5 +1,6 @@
 //! Deletes old snapshots and segments by Kafka's rules for the metadata log.
 
+use crate::SnapshotReader;
 use crate::error::StorageError;
 use crate::log::LogWriter;
 use crate::own_snapshots::Origin;
@@ -115,6 +116,8 @@ pub fn clean_unless_read(
     }
     let reserve = 2 * newest_bytes + (space / 4).min(RESERVE_BYTES_MAX);
     let (mut keep_from, mut was_disk_short) = (None::<OffsetAndEpoch>, false);
+    let mut last_readable = None;
+    let age = |it: SnapshotReader| now_ms.saturating_sub(it.last_contained_log_timestamp_ms());
     // This opens each snapshot that it reaches, while appends wait.
     let mut own = ids.into_iter().filter(|id| !log.is_stray(*id)).peekable();
     while let (Some(old), Some(&next)) = (own.next(), own.peek()) {
@@ -123,51 +126,42 @@ pub fn clean_unless_read(
         }
         let of_log = log.reader().size_bytes_from(keep_from.map_or(0, |it| it.offset));
         let is_nearly_full = bytes + of_log + reserve > space;
-        let is_recent = |min_ms| {
-            snapshots.open(next).is_ok_and(|it| {
-                now_ms.saturating_sub(it.last_contained_log_timestamp_ms()) < min_ms
-            })
-        };
+        let next_age_ms = snapshots.open(next).ok().map(age);
+        let is_recent = |min_ms| next_age_ms.is_some_and(|it| it < min_ms);
+        let old_bytes = snapshots.size_bytes(old)?;
         let is_needed = retention.min_ms.is_some_and(is_recent)
-            || in_use.contains(&old) && may_still_download(snapshots, old, next, now_ms)?;
+            || in_use.contains(&old) && next_age_ms.is_some_and(|it| it < download_ms(old_bytes));
         if is_needed && !is_nearly_full {
             break;
         }
         let too_large = retention.max_bytes.is_some_and(|max| bytes + of_log > max);
-        let too_old = match retention.max_ms {
-            Some(max_ms) => match snapshots.open(old) {
-                Ok(old) => now_ms.saturating_sub(old.last_contained_log_timestamp_ms()) > max_ms,
-                // The snapshot is unusable, and there is a newer one. It must not block the cleanup of everything after it
-                // until the disk is full.
-                Err(StorageError::Corrupt { .. }) => true,
-                Err(error) => return Err(error),
-            },
-            None => false,
+        let is_older = |max_ms| match snapshots.open(old) {
+            // The snapshot is unusable. It must not block the cleanup of everything after it until the disk is full.
+            Err(StorageError::Corrupt { .. }) => true,
+            // Any other error may pass. But the snapshot is at least as old as the next one.
+            opened => opened.ok().map(age).or(next_age_ms).is_some_and(|it| it > max_ms),
         };
+        let too_old = retention.max_ms.is_some_and(is_older);
         let is_due = !is_needed && (too_large || too_old);
         if !is_due && !is_nearly_full {
             break;
         }
         was_disk_short |= !is_due;
-        bytes = bytes.saturating_sub(snapshots.size_bytes(old)?);
+        bytes = bytes.saturating_sub(old_bytes);
         keep_from = Some(next);
+        if next_age_ms.is_some() {
+            last_readable = Some(next);
+        }
     }
-    let Some(keep_from) = keep_from else { return Ok(CleanupResult::default()) };
+    // A snapshot that cannot be opened replaces nothing.
+    let Some(keep_from) = last_readable else { return Ok(CleanupResult::default()) };
     // The log first: its start must never be above the oldest remaining snapshot.
     let segments = log.advance_start(keep_from.offset)?;
     let snapshots = snapshots.remove_below(keep_from.offset)?;
     Ok(CleanupResult { snapshots, segments, was_disk_short })
 }
 
-/// Whether a follower that began to download `old` before `next` replaced it may need more time.
-fn may_still_download(
-    snapshots: &Snapshots,
-    old: OffsetAndEpoch,
-    next: OffsetAndEpoch,
-    now_ms: i64,
-) -> Result<bool, StorageError> {
-    let replaced_ms = snapshots.open(next)?.last_contained_log_timestamp_ms();
-    let size = snapshots.size_bytes(old)? / DOWNLOAD_BYTES_PER_MS;
-    let download_ms = DOWNLOAD_MS.saturating_add_unsigned(size);
-    Ok(now_ms.saturating_sub(replaced_ms) < download_ms)
+/// How long a follower may need for a snapshot of this size, after a newer one has replaced it.
+fn download_ms(bytes: u64) -> i64 {
+    DOWNLOAD_MS.saturating_add_unsigned(bytes / DOWNLOAD_BYTES_PER_MS)
 }

@@ -9,15 +9,16 @@ use quorate_storage::{
 };
 use std::fmt;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 type Hook = Box<dyn FnOnce() + Send>;
 
 /// A disk that runs a hook just before the next read of a file.
 #[derive(Clone, Default)]
-struct HookDisk {
+pub struct HookDisk {
     disk: MemDisk,
+    unreadable: Option<PathBuf>,
     before_read: Arc<Mutex<Option<Hook>>>,
 }
 
@@ -34,6 +35,11 @@ struct HookFile {
 }
 
 impl HookDisk {
+    /// The same files, of which one cannot be read.
+    pub fn denying(disk: &MemDisk, file: PathBuf) -> HookDisk {
+        HookDisk { disk: disk.clone(), unreadable: Some(file), ..HookDisk::default() }
+    }
+
     fn wrap(&self, file: io::Result<Arc<dyn DiskFile>>) -> io::Result<Arc<dyn DiskFile>> {
         Ok(Arc::new(HookFile { file: file?, disk: self.clone() }))
     }
@@ -70,6 +76,9 @@ impl Disk for HookDisk {
         self.disk.len(path)
     }
     fn open_read(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        if self.unreadable.as_deref() == Some(path) {
+            return Err(io::ErrorKind::PermissionDenied.into());
+        }
         self.wrap(self.disk.open_read(path))
     }
     fn open_write(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {

@@ -1,11 +1,12 @@
 //! Retention on a directory that Apache Kafka wrote, with and without readers.
 
+use crate::log_race::HookDisk;
 use crate::support::{load_fixture, open};
 use quorate_base::{OffsetAndEpoch, Prng};
 use quorate_protocol::batch::encode_data_batch;
 use quorate_storage::{
-    Disk, LogConfig, MemDisk, READ_GRACE_MS, Retention, SnapshotReads, SnapshotVoters, clean,
-    clean_unless_read, open_log, segments_in,
+    Disk, LogConfig, MemDisk, READ_GRACE_MS, Retention, SnapshotReads, SnapshotVoters, Snapshots,
+    clean, clean_unless_read, open_log, segments_in,
 };
 use std::path::Path;
 use std::sync::Arc;
@@ -162,4 +163,30 @@ fn one_cleanup_makes_room_on_a_full_disk() {
     let retention = Retention { free_bytes: Some(0), max_bytes: Some(1), ..Retention::default() };
     clean(&mut dir.log, &dir.snapshots, retention, dir.log_end.offset, 0).unwrap();
     assert_eq!(dir.snapshots.list().unwrap().len(), 1);
+}
+
+#[test]
+fn unreadable_snapshot_neither_stops_retention_nor_replaces_another() {
+    let fixture = load_fixture("4.3.0/controller-1");
+    let ids = open(&fixture, 1).unwrap().snapshots.list().unwrap();
+    for (max_bytes, max_ms) in [(Some(1), None), (None, Some(1))] {
+        for bad in &ids {
+            let disk = fixture.fork();
+            let mut dir = open(&disk, 1).unwrap();
+            let failing = HookDisk::denying(&disk, dir.snapshots.path(*bad));
+            let snapshots = Snapshots::new(Arc::new(failing), dir.snapshots.dir());
+            let retention = Retention { max_bytes, max_ms, min_ms: None, free_bytes: None };
+            clean_unless_read(
+                &mut dir.log,
+                &snapshots,
+                retention,
+                dir.log_end.offset,
+                i64::MAX,
+                &ids,
+            )
+            .unwrap();
+            let last_good = ids.iter().rposition(|it| it != bad).unwrap();
+            assert_eq!(snapshots.list().unwrap(), ids[last_good..], "{bad} with {retention:?}");
+        }
+    }
 }

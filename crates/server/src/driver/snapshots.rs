@@ -289,7 +289,8 @@ impl Worker {
             );
         }
         if let Some(error) = &retained.failure {
-            tracing::warn!(%error, "old snapshots or segments could not be deleted");
+            let why = format!("old snapshots or segments could not be deleted: {error}");
+            self.telemetry.incidents.report(Incident::SnapshotFails, &why);
         }
         for event in retained.into_events() {
             self.core.tell(event);
