@@ -5,7 +5,7 @@ mod owners;
 use owners::{Owner, Owners};
 use quorate_metadata::Str;
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -204,17 +204,26 @@ impl Crowd {
     /// Closes a connection of the network or principal with the most connections, to make room for a new one of
     /// `network`. Returns false if none has more than twice as many as `network` would have. Selects the connection
     /// that has been idle longest, but it may also be busy.
-    pub fn make_room_for(&self, network: IpAddr) -> bool {
+    ///
+    /// `nodes` are the addresses of voters and brokers. They lose nothing while others have at least half of all connections.
+    pub fn make_room_for(&self, network: IpAddr, nodes: &BTreeSet<IpAddr>) -> bool {
         let mut members = self.lock();
-        let own = members.owners.count(&Owner::Network(network));
-        let most = members.owners.most().filter(|it| it.len() > 2 * (own + 1));
-        let some = most.into_iter().flatten().take(CONSIDERED);
-        let candidates = some.filter_map(|id| {
-            let member = members.by_id.get(id).filter(|it| it.task.is_some())?;
-            let (is_served, since) = (&member.presence.is_served, &member.presence.since_ms);
-            Some((is_served.load(Relaxed), since.load(Relaxed), *id))
-        });
-        let Some((.., id)) = candidates.min() else { return false };
+        let count = |it: &IpAddr| members.owners.count(&Owner::Network(*it));
+        let spares_nodes = 2 * nodes.iter().map(count).sum::<usize>() <= members.by_id.len();
+        let may_go =
+            |it: &&Member| it.task.is_some() && !(spares_nodes && nodes.contains(&it.from));
+        let candidate = |id: &u64| {
+            let Presence { is_served, since_ms, .. } =
+                &*members.by_id.get(id).filter(may_go)?.presence;
+            Some((is_served.load(Relaxed), since_ms.load(Relaxed), *id))
+        };
+        let fair = 2 * (count(&network) + 1);
+        let found = members
+            .owners
+            .by_size()
+            .take_while(|it| it.len() > fair)
+            .find_map(|all| all.iter().take(CONSIDERED).filter_map(candidate).min());
+        let Some((.., id)) = found else { return false };
         members.close(id);
         true
     }
@@ -223,6 +232,22 @@ impl Crowd {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn many_strangers_take_no_connection_of_a_node() {
+        let (crowd, mut places) = (Arc::new(Crowd::default()), Vec::new());
+        let address = |host| IpAddr::from([10, 0, 0, host]);
+        for host in [1, 1, 1, 1, 2, 2, 2, 3, 4, 5] {
+            crowd.join(address(host), address(host), |place| {
+                places.push(place);
+                tokio::spawn(std::future::pending::<()>()).abort_handle()
+            });
+        }
+        let make_room = || crowd.make_room_for(address(9), &[address(1)].into());
+        assert_eq!([make_room(), make_room()], [true, false], "only address 2 gives one up");
+        places.truncate(5);
+        assert!(make_room(), "a client on a node's machine cannot take the whole port");
+    }
 
     #[tokio::test(start_paused = true)]
     async fn slow_requests_leave_room_for_new_connections() {

@@ -227,7 +227,7 @@ impl ConnectionContext {
                 && !is_stranger(address)
                 && self.crowd.make_room(is_stranger, Duration::ZERO, true))
                 || self.crowd.make_room(|it| !of_one || it == address, SILENT_MIN, false)
-                || (!of_one && self.crowd.make_room_for(network));
+                || (!of_one && self.crowd.make_room_for(network, &members));
             if !has_made_room {
                 return Err(limit);
             }

@@ -49,8 +49,8 @@ impl Owners {
         self.connections.get(owner).map_or(0, BTreeSet::len)
     }
 
-    /// The connections of the owner that has the most of them.
-    pub(super) fn most(&self) -> Option<&BTreeSet<u64>> {
-        self.by_count.last().and_then(|(_, owner)| self.connections.get(owner))
+    /// The connections of each owner, from the one that has most.
+    pub(super) fn by_size(&self) -> impl Iterator<Item = &BTreeSet<u64>> {
+        self.by_count.iter().rev().filter_map(|(_, owner)| self.connections.get(owner))
     }
 }
