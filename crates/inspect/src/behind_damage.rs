@@ -6,7 +6,14 @@ use crate::files::{BatchReader, Next};
 use crate::finding::Kind;
 use crate::inspection::Inspection;
 use crate::log::{self, LogState};
-use quorate_base::OffsetAndEpoch;
+use quorate_base::{Offset, OffsetAndEpoch};
+use quorate_storage::find_whole_batch;
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt;
+
+/// A read fails for whole pages.
+const PAGE_BYTES: u64 = 4096;
 
 /// Where the log continues after its newest snapshot.
 pub(crate) struct Rest {
@@ -24,7 +31,11 @@ pub(crate) fn find(log: &LogState) -> Option<Rest> {
     let file = &log.segments[segment];
     let position = match file.base_offset == snapshot.offset {
         true => 0,
-        false => BatchReader::open(&file.path).ok()?.find_batch_behind(snapshot.offset).ok()??,
+        false => {
+            let file = File::open(&file.path).ok()?;
+            let read = |part: &mut [u8], at| file.read_exact_at(part, at);
+            find_around_errors(file.metadata().ok()?.len(), snapshot.offset, read)?
+        }
     };
     let Next::Batch(batch) = BatchReader::open_at(&file.path, position).ok()?.next() else {
         return None;
@@ -33,6 +44,27 @@ pub(crate) fn find(log: &LogState) -> Option<Rest> {
     let follows = batch.base_offset() == snapshot.offset
         && batch.header.partition_leader_epoch >= snapshot.epoch;
     follows.then_some(Rest { snapshot, segment, position })
+}
+
+/// The position of the first later batch of a file that has at least this offset. A page that cannot be read counts as zeros.
+fn find_around_errors(
+    size: u64,
+    offset: Offset,
+    read: impl Fn(&mut [u8], u64) -> io::Result<()>,
+) -> Option<u64> {
+    let found = find_whole_batch(1..size, offset, |start, length| {
+        let (mut bytes, mut done) = (vec![0; length as usize], 0);
+        while done < length {
+            let end = length.min(done + PAGE_BYTES - (start + done) % PAGE_BYTES);
+            let part = &mut bytes[done as usize..end as usize];
+            if read(part, start + done).is_err() {
+                part.fill(0);
+            }
+            done = end;
+        }
+        io::Result::Ok(bytes.into())
+    });
+    found.ok()?
 }
 
 /// Replaces the inspected log by the newest snapshot and the log after it, if there is damage before them. The log still counts as
@@ -55,4 +87,20 @@ pub(crate) fn continue_log(found: &mut Inspection) {
     findings.retain(|it| !found.findings.contains(it));
     found.findings.extend(findings);
     found.log = LogState { damaged: old.damaged, leader: new.leader.clone().or(old.leader), ..new };
+}
+
+#[cfg(test)]
+#[test]
+fn bad_sector_hides_no_later_batch() {
+    let batch = quorate_protocol::batch::encode_data_batch(7, 1, 0, &[vec![1; 5_000]]);
+    let file = [&[0; 8192], &batch[..]].concat();
+    let read = |part: &mut [u8], at: u64| {
+        let range = at as usize..at as usize + part.len();
+        if range.start < 8192 && range.end > 4096 {
+            return Err(io::Error::other("bad sector"));
+        }
+        part.copy_from_slice(&file[range]);
+        Ok(())
+    };
+    assert_eq!(find_around_errors(file.len() as u64, 7, read), Some(8192));
 }
