@@ -10,7 +10,7 @@ use quorate_metadata::{Image, Replayer, load_values};
 use quorate_protocol::batch::{Batch, BatchErrorKind};
 use quorate_protocol::control::{ControlRecord, Voter, control_records};
 use quorate_storage::{BOOTSTRAP_SNAPSHOT_ID, EpochStart, FileDisk, has_kafka_run};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// The state of a segment.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -229,7 +229,10 @@ impl Scan<'_> {
             let place = Location::at(path, reader.position).offset(due);
             let kind = match reader.next() {
                 Next::End => break,
-                Next::Batch(batch) => match self.misplaced(&batch, due, state.batches == 0) {
+                Next::Batch(batch) => match self
+                    .misplaced(&batch, due, state.batches == 0)
+                    .or_else(|| self.doubtful_epoch(&batch, path))
+                {
                     Some(kind) => kind,
                     None => {
                         self.batch(&batch, path);
@@ -290,6 +293,22 @@ impl Scan<'_> {
         }
         let from = self.last_epoch.filter(|last| epoch < *last)?;
         Some(Kind::EpochGoesDown { from, to: epoch })
+    }
+
+    /// No checksum covers an epoch. If a batch raises it and the next one lowers it, either may be damaged. So the log ends before
+    /// both: with a wrong epoch at its end, it would count as newer than every whole log.
+    fn doubtful_epoch(&self, batch: &Batch, path: &Path) -> Option<Kind> {
+        let from = batch.header.partition_leader_epoch;
+        if self.last_epoch == Some(from) {
+            return None;
+        }
+        let end = batch.position + batch.bytes.len() as u64;
+        let Next::Batch(next) = BatchReader::open_at(path, end).ok()?.next() else { return None };
+        let to = next.header.partition_leader_epoch;
+        // An epoch below the previous one is wrong in any case.
+        (self.last_epoch.unwrap_or(0)..from)
+            .contains(&to)
+            .then_some(Kind::EpochGoesDown { from, to })
     }
 
     fn batch(&mut self, batch: &Batch, path: &PathBuf) {

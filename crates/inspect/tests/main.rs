@@ -11,3 +11,4 @@ mod golden_directories;
 mod interruptions;
 mod recovery;
 mod recovery_of_bad_disks;
+mod recovery_of_bad_segments;

@@ -16,13 +16,13 @@ use quorate_storage::{
 use std::fs;
 use std::sync::Arc;
 
-const LOG: &str = "00000000000000000000.log";
+pub const LOG: &str = "00000000000000000000.log";
 
-fn three() -> [Golden; 3] {
+pub fn three() -> [Golden; 3] {
     ["c1", "c2", "c3"].map(|it| Golden::new(&format!("4.3.0-3controllers-killed9/{it}")))
 }
 
-fn request(directories: &[Golden]) -> Request {
+pub fn request(directories: &[Golden]) -> Request {
     let directories = directories.iter().map(|it| it.root.clone()).collect();
     Request { directories, attempt: Attempt::from_number(1_800_000_000), ..Request::default() }
 }
@@ -31,12 +31,12 @@ fn look(golden: &Golden) -> Inspection {
     inspect(&InspectOptions::of(&golden.root))
 }
 
-fn read_log(golden: &Golden) -> Vec<Batch> {
+pub fn read_log(golden: &Golden) -> Vec<Batch> {
     let bytes = Bytes::from(fs::read(golden.dir.join(LOG)).expect("readable"));
     batches(bytes).map(|it| it.expect("whole")).collect()
 }
 
-fn write_segment(golden: &Golden, batches: &[Batch]) {
+pub fn write_segment(golden: &Golden, batches: &[Batch]) {
     let bytes: Vec<u8> = batches.iter().flat_map(|it| it.bytes.to_vec()).collect();
     let name = format!("{:020}.log", batches[0].base_offset());
     fs::write(golden.dir.join(name), bytes).expect("can be written");
