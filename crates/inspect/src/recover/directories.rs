@@ -59,6 +59,13 @@ pub(super) fn read_all(request: &Request) -> Result<Vec<Candidate>, PlanError> {
                 directory.display()
             )));
         }
+        if let Some(path) = unread_segment(&found) {
+            return Err(PlanError::Wrong(format!(
+                "{} may continue that log, but cannot be read as a segment. Repair its name, link or permissions. To give up its \
+                 records, leave out this directory, or move the file away and add --ignore-majority",
+                path.display()
+            )));
+        }
         let key = ReplicaKey { id: meta.node_id, directory_id: meta.directory_id };
         let directory = found.root().map_or_else(|| directory.clone(), |root| root.path.clone());
         candidates.push(Candidate {
@@ -130,6 +137,27 @@ pub(super) fn read(directory: &Path) -> Inspection {
     let mut found = inspect(&InspectOptions::of(directory)).with_trial_start();
     behind_damage::continue_log(&mut found);
     found
+}
+
+/// A file that is named like a segment after the end of the log, and was not read. Without a committed mark, nothing else shows
+/// that records are missing.
+fn unread_segment(found: &Inspection) -> Option<PathBuf> {
+    let dir = found.root()?.path.join(quorate_storage::METADATA_DIR);
+    crate::files::list(&dir).ok()?.into_iter().find_map(|entry| {
+        let (base, suffix) = entry.name.split_once(".log")?;
+        let base =
+            base.parse().ok().filter(|it: &quorate_base::Offset| *it >= found.log_end().offset)?;
+        let path = dir.join(&entry.name);
+        let is_unread = match found.log.segments.iter().any(|it| it.base_offset == base) {
+            true => {
+                suffix.is_empty()
+                    && std::fs::File::open(&path)
+                        .is_err_and(|it| it.kind() == std::io::ErrorKind::PermissionDenied)
+            }
+            false => suffix != ".deleted",
+        };
+        is_unread.then_some(path)
+    })
 }
 
 /// Whether no record was found because files could not be read.

@@ -75,6 +75,9 @@ pub(super) fn compare(plan: &mut Plan) {
             };
             let advice = match end.offset > common.unwrap_or(0) {
                 true => "To keep the other log, give only its directory and those of its copies",
+                false if it.inspection.log.damaged.is_some() => {
+                    "Its own log is damaged before them, and is not read any further. Add the directories of brokers, which may have them"
+                }
                 false => {
                     "Its own log has lost them too. Add the directories of brokers, which may have them"
                 }
