@@ -6,6 +6,7 @@ use crate::files::{BatchReader, Next};
 use crate::finding::Kind;
 use crate::inspection::Inspection;
 use crate::log::{self, LogState};
+use bytes::Bytes;
 use quorate_base::{Offset, OffsetAndEpoch};
 use quorate_storage::find_whole_batch;
 use std::fs::File;
@@ -14,6 +15,8 @@ use std::os::unix::fs::FileExt;
 
 /// A read fails for whole pages.
 const PAGE_BYTES: u64 = 4096;
+/// No checksum covers an offset, so some earlier batches may claim a higher one.
+const CANDIDATES_MAX: usize = 16;
 
 /// Where the log continues after its newest snapshot.
 pub(crate) struct Rest {
@@ -46,13 +49,13 @@ pub(crate) fn find(log: &LogState) -> Option<Rest> {
     follows.then_some(Rest { snapshot, segment, position })
 }
 
-/// The position of the first later batch of a file that has at least this offset. A page that cannot be read counts as zeros.
+/// The position of the batch with this offset, unless it is the first of its file. A page that cannot be read counts as zeros.
 fn find_around_errors(
     size: u64,
     offset: Offset,
     read: impl Fn(&mut [u8], u64) -> io::Result<()>,
 ) -> Option<u64> {
-    let found = find_whole_batch(1..size, offset, |start, length| {
+    let read = |start: u64, length: u64| {
         let (mut bytes, mut done) = (vec![0; length as usize], 0);
         while done < length {
             let end = length.min(done + PAGE_BYTES - (start + done) % PAGE_BYTES);
@@ -62,9 +65,11 @@ fn find_around_errors(
             }
             done = end;
         }
-        io::Result::Ok(bytes.into())
-    });
-    found.ok()?
+        io::Result::Ok(Bytes::from(bytes))
+    };
+    let after = |at: &u64| find_whole_batch(at + 1..size, offset, &read).ok()?;
+    let is_exact = |at: &u64| read(*at, 8).is_ok_and(|it| it[..] == offset.to_be_bytes());
+    std::iter::successors(after(&0), after).take(CANDIDATES_MAX).find(is_exact)
 }
 
 /// Replaces the inspected log by the newest snapshot and the log after it, if there is damage before them. The log still counts as
@@ -93,7 +98,9 @@ pub(crate) fn continue_log(found: &mut Inspection) {
 #[test]
 fn bad_sector_hides_no_later_batch() {
     let batch = quorate_protocol::batch::encode_data_batch(7, 1, 0, &[vec![1; 5_000]]);
-    let file = [&[0; 8192], &batch[..]].concat();
+    let mut flipped = batch.to_vec();
+    flipped[3] ^= 1;
+    let file = [&[0; 8192], &flipped[..], &batch[..]].concat();
     let read = |part: &mut [u8], at: u64| {
         let range = at as usize..at as usize + part.len();
         if range.start < 8192 && range.end > 4096 {
@@ -102,5 +109,5 @@ fn bad_sector_hides_no_later_batch() {
         part.copy_from_slice(&file[range]);
         Ok(())
     };
-    assert_eq!(find_around_errors(file.len() as u64, 7, read), Some(8192));
+    assert_eq!(find_around_errors(file.len() as u64, 7, read), Some(8192 + batch.len() as u64));
 }
