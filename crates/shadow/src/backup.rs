@@ -109,12 +109,18 @@ impl Backup {
     }
 }
 
+/// The error for a bad sector.
+const EIO: i32 = 5;
+
 fn damaged(dir: &Path, error: StorageError) -> ShadowError {
     match error {
         StorageError::Corrupt { .. }
         | StorageError::Inconsistent { .. }
         | StorageError::BadFile { .. } => {
             ShadowError::DamagedBackup { dir: dir.to_owned(), why: without_advice(&error) }
+        }
+        StorageError::Io { ref source, .. } if source.raw_os_error() == Some(EIO) => {
+            ShadowError::DamagedBackup { dir: dir.to_owned(), why: error.to_string() }
         }
         StorageError::Io { path, source, .. } => storage_at(&path, source),
         other => other.into(),
@@ -159,4 +165,12 @@ mod tests {
         let error = Backup::open(temp.path()).err().expect("refused").to_string();
         assert!(error.contains("is a snapshot of cluster other"), "{error}");
     }
+}
+
+#[cfg(test)]
+#[test]
+fn bad_sector_counts_as_damage() {
+    let source = std::io::Error::from_raw_os_error(EIO);
+    let error = StorageError::Io { doing: "read", path: "snapshot".into(), source };
+    assert!(matches!(damaged(Path::new("backup"), error), ShadowError::DamagedBackup { .. }));
 }
