@@ -182,9 +182,9 @@ fn snapshot_of_an_epoch_before_the_committed_one_replaces_nothing() {
 
 #[test]
 fn recovery_that_fails_before_its_first_change_leaves_nothing() {
-    // A read of this file fails, and a subfolder stops the new log.
+    // Not even root may read this file, and a subfolder stops the new log.
     let obstacles: [fn(&Golden); 2] = [
-        |it| std::os::unix::fs::symlink("/proc/self/mem", it.dir.join("other")).unwrap(),
+        |it| std::os::unix::fs::symlink("/proc/sys/vm/drop_caches", it.dir.join("other")).unwrap(),
         |it| fs::create_dir(it.dir.join("other")).unwrap(),
     ];
     for obstacle in &obstacles[usize::from(cfg!(not(target_os = "linux")))..] {
