@@ -72,7 +72,7 @@ impl HttpState {
             is_last_with_migration: is_last_with_migration(&image, &voters, self.identity.node_id),
             voters_without_migration: voters_without_migration(&image, &voters),
             not_renewed: risks.zip(view.as_deref()).and_then(|(it, view)| it.not_renewed(view)),
-            unusable_file: of_metadata.or(of_login),
+            unusable_file: of_metadata.or(of_login).or(files.forbidden_file),
             unwritable: self.unwritable(view.as_deref(), now),
             ignored_acls: risks.map_or(0, |it| it.ignored_acls(&image)),
             refusals: telemetry.audit.refusals(),

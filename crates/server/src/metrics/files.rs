@@ -3,10 +3,11 @@
 
 use quorate_base::NodeId;
 use quorate_storage::{
-    DiskSpace, FileDisk, QUORUM_STATE, StorageError, VOTE, VoteStore, parse_quorum_state,
-    parse_vote,
+    DiskSpace, FileDisk, META_PROPERTIES, PARTITION_METADATA, QUORUM_STATE, StorageError, VOTE,
+    VoteStore, parse_quorum_state, parse_vote,
 };
 use std::fs;
+use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -22,6 +23,8 @@ pub struct DiskStatus {
     pub valid_vote_files: Option<u64>,
     /// Why the next start would refuse the vote files, and how to repair them.
     pub damaged_vote: Option<String>,
+    /// A small file that the next start may not read, and how to repair it.
+    pub forbidden_file: Option<String>,
 }
 
 impl DiskStatus {
@@ -36,9 +39,23 @@ impl DiskStatus {
             disk_free_bytes: space.map(|it| it.free_bytes),
             disk_size_bytes: space.map(|it| it.size_bytes),
             valid_vote_files: valid_vote_files(root, metadata_dir),
+            forbidden_file: forbidden_file(root, metadata_dir),
             damaged_vote: damage.map(|it| it.to_string()),
         }
     }
+}
+
+/// This must not open `.lock`: closing it would release the lock of this process.
+fn forbidden_file(root: &Path, metadata_dir: &Path) -> Option<String> {
+    let of_log = [PARTITION_METADATA, QUORUM_STATE].map(|it| metadata_dir.join(it));
+    [META_PROPERTIES, VOTE].map(|it| root.join(it)).into_iter().chain(of_log).find_map(|path| {
+        let error =
+            fs::File::open(&path).err().filter(|it| it.kind() == ErrorKind::PermissionDenied)?;
+        Some(format!(
+            "{} cannot be opened again: {error}. Correct its owner and mode",
+            path.display()
+        ))
+    })
 }
 
 fn valid_vote_files(root: &Path, metadata_dir: &Path) -> Option<u64> {
@@ -64,6 +81,18 @@ fn count_homes(root: &Path, metadata_dir: &Path) -> Option<u64> {
 mod tests {
     use super::*;
     use quorate_storage::{ElectionState, QuorumStateVersion};
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn file_without_permission_is_seen() {
+        let root = tempfile::tempdir().unwrap();
+        let look = || DiskStatus::look(NodeId(1), root.path(), root.path()).forbidden_file;
+        assert_eq!(look(), None);
+        // Not even root may read it.
+        std::os::unix::fs::symlink("/proc/sys/vm/drop_caches", root.path().join(META_PROPERTIES))
+            .unwrap();
+        assert!(look().is_some_and(|it| it.contains(META_PROPERTIES)));
+    }
 
     #[test]
     fn a_lost_damaged_or_stale_home_of_the_vote_is_seen() {
