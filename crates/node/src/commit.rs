@@ -37,7 +37,7 @@ pub(crate) struct ReplayProgress {
     /// Up to this high watermark, no further whole batch is committed. A correct leader never reports a high
     /// watermark inside a batch.
     pub in_vain: Offset,
-    /// Records are left to apply after this step.
+    /// Records are left to apply at the next timeout, which is due at once.
     pub more: bool,
 }
 
@@ -115,11 +115,13 @@ impl Node {
 
     /// Applies committed batches from memory, or requests them from the driver if they are only on disk.
     fn replay(&mut self, now: Now, high_watermark: Offset, out: &mut Vec<Action>) -> bool {
-        let mut budget = REPLAY_RECORDS_PER_STEP as i64;
+        let mut budget = if self.applied.more { 0 } else { REPLAY_RECORDS_PER_STEP as i64 };
         let before = self.applied.end;
         self.applied.more = false;
         while self.applied.end < high_watermark && self.fatal.is_none() {
-            if budget <= 0 {
+            // The fetches must not outrun the replay: what is not applied stays in memory.
+            self.tail.trim(self.applied.end);
+            if budget <= 0 && !self.tail.is_over_limit() {
                 self.applied.more = true;
                 break;
             }

@@ -210,6 +210,7 @@ impl Node {
                 self.step_controller(now, ControllerEvent::ZooKeeperCopy { epoch, copy })
             }
             Event::Timeout => {
+                self.applied.more = false;
                 self.step_raft(now, RaftEvent::Timeout);
                 self.run_until_idle(now, out);
                 self.step_controller(now, ControllerEvent::Timeout);

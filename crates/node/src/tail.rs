@@ -46,7 +46,17 @@ impl LogTail {
         self.end = batch.end_offset;
         self.bytes += batch.bytes.len();
         self.batches.push_back(batch);
-        while self.bytes > self.max_bytes && self.batches.len() > 1 {
+        self.trim(keep_from);
+    }
+
+    /// Whether batches that are not applied yet keep the tail above its limit.
+    pub fn is_over_limit(&self) -> bool {
+        self.bytes > self.max_bytes && self.batches.len() > 1
+    }
+
+    /// Drops old batches above the limit, but none at or after `keep_from`.
+    pub fn trim(&mut self, keep_from: Offset) {
+        while self.is_over_limit() {
             let Some(oldest) = self.batches.front() else { break };
             if oldest.end_offset > keep_from {
                 break;

@@ -96,6 +96,23 @@ fn replay_rebuilds_the_decided_state() {
 }
 
 #[test]
+fn long_replay_leaves_time_for_other_events() {
+    let mut driver = Driver::start(config());
+    driver.broker(11);
+    for n in 0..5 {
+        let response = created(driver.ask(7, create_topic(&format!("topic-{n}"), 5_000, 1)));
+        assert_eq!(response.topics[0].error_code, 0);
+    }
+    let mut driver = driver.crash_and_restart();
+    for partitions in [10_000, 20_000] {
+        assert_eq!(driver.node.committed().topics.partition_count(), partitions);
+        assert!(driver.node.next_timeout().is_some_and(|(at, _)| at <= driver.now.time));
+        driver.step(Event::Timeout);
+    }
+    assert!(driver.node.is_active());
+}
+
+#[test]
 fn commit_wakes_fetch_of_observer() {
     let mut driver = Driver::start(config());
     let refused = fetched(driver.ask(17, fetch(BROKER, 0, 0, 0, -1)));
