@@ -21,6 +21,8 @@ const LOOK_AGAIN: Duration = Duration::from_secs(5);
 const LOOK_AT_MOST: Duration = Duration::from_secs(1);
 /// How long a voter that was just recovered or restored lets the earlier voters elect a leader.
 const EARLIER_ELECTION: Duration = Duration::from_secs(10);
+/// How long the voter of a new quorum waits for a silent address. If the first name server is dead, a lookup takes five seconds.
+const FIRST_LOOK: Duration = Duration::from_secs(10);
 /// How often the log repeats a warning about the same other quorum.
 const WARN_AGAIN: Duration = Duration::from_secs(60);
 
@@ -53,9 +55,10 @@ impl Raft {
     }
 
     pub(crate) fn new_lone_voter(&self, now: Time) -> LoneVoter {
+        let wait_min = if self.has_records_to_lose() { Duration::ZERO } else { FIRST_LOOK };
         LoneVoter {
             open: self.configured_others().into_iter().collect(),
-            lead_at: now + self.config.request_timeout,
+            lead_at: now + self.config.request_timeout.max(wait_min),
             waits_for_election: false,
             later_members: LaterMembers::default(),
             looked_at: now,
@@ -200,6 +203,10 @@ impl Raft {
         call: &Outstanding,
         result: Result<PeerResponse, RpcFailure>,
     ) {
+        if result == Err(RpcFailure::Timeout) && !self.has_records_to_lose() {
+            self.peers.failed(&call.to, cx.now.time);
+            return;
+        }
         self.lone_voter.open.remove(&call.to);
         let response = match result {
             // Controllers of another cluster reject the whole request.

@@ -263,3 +263,27 @@ fn empty_voter_does_not_lead_next_to_a_quorum_without_a_leader() {
         assert_eq!(one.raft.role(), role);
     }
 }
+
+#[test]
+fn empty_voter_waits_for_a_slow_lookup() {
+    let setup = Setup {
+        dynamic: true,
+        voters: vec![NodeId(1)],
+        bootstrap_servers: vec![("n2".to_owned(), 9093)],
+        log: LogSummary::default(),
+        ..Setup::default()
+    };
+    let (mut one, mut actions) = setup.start();
+    let (start, mut last_call) = (one.ms, 0);
+    while one.ms < 60_000 && one.raft.role() != Role::Leader {
+        actions = match sent_fetch(&actions) {
+            Some((rpc, _)) => {
+                last_call = one.ms - start;
+                one.ms += 2000;
+                one.step(Event::Response { rpc, result: Err(RpcFailure::Timeout) })
+            }
+            None => one.timeout(),
+        };
+    }
+    assert!(last_call > 5000 && one.ms - start <= 12_000, "{last_call}, {}", one.ms);
+}
