@@ -26,7 +26,7 @@ pub fn recover(dir: &NodeDir) -> Result<quorate_node::Recovered, StorageError> {
                 found.note(None, version, reader.voters());
             }
             // A newer snapshot has the voters too.
-            Err(StorageError::Corrupt { .. }) if newest.is_some() => {}
+            Err(_) if newest.is_some() => {}
             Err(error) => return Err(error),
         }
     }

@@ -203,11 +203,8 @@ fn remove_state_of_deleted_log(disk: &dyn Disk, root: &Path) -> Result<(), Stora
 /// or used by another node. An unfinished restore counts as such a log.
 pub fn check_log_has_properties(disk: &dyn Disk, root: &Path) -> Result<(), StorageError> {
     check_no_restore(disk, root)?;
-    let mut has_log = false;
-    for path in log_files(disk, root)? {
-        has_log |= disk.len(&path).at("look at", &path)?.is_some_and(|bytes| bytes > 0);
-    }
-    if !has_log {
+    let is_empty = |path: &PathBuf| matches!(disk.len(path), Ok(None | Some(0)));
+    if log_files(disk, root)?.iter().all(is_empty) {
         return Ok(());
     }
     let missing = match MetaProperties::load(disk, root) {

@@ -117,11 +117,8 @@ impl LogWriter {
         let dir = shared.dir.clone();
         let mut writer = LogWriter {
             volumes: Volumes::of(disk.as_ref(), &shared.dir),
-            checkpointed: match read_text(disk.as_ref(), &dir.join(EPOCH_CHECKPOINT)) {
-                // The file is rewritten from the log anyway.
-                Err(StorageError::BadFile { .. }) => None,
-                text => text?,
-            },
+            // A file that cannot be read is written again from the log.
+            checkpointed: read_text(disk.as_ref(), &dir.join(EPOCH_CHECKPOINT)).unwrap_or(None),
             disk,
             dir,
             config,

@@ -104,9 +104,11 @@ pub fn clean_unless_read(
     in_use: &[OffsetAndEpoch],
 ) -> Result<CleanupResult, StorageError> {
     let ids = snapshots.list()?;
+    // One bad inode must not stop the cleanup until the disk is full.
+    let size_of = |id| snapshots.size_bytes(id).unwrap_or(0);
     let (mut bytes, mut newest_bytes) = (0, 0);
     for id in ids.iter().filter(|id| log.own_snapshots.origin(**id) != Origin::Foreign) {
-        newest_bytes = snapshots.size_bytes(*id)?;
+        newest_bytes = size_of(*id);
         bytes += newest_bytes;
     }
     let used = bytes + log.reader().size_bytes_from(0);
@@ -128,7 +130,7 @@ pub fn clean_unless_read(
         let is_nearly_full = bytes + of_log + reserve > space;
         let next_age_ms = snapshots.open(next).ok().map(age);
         let is_recent = |min_ms| next_age_ms.is_some_and(|it| it < min_ms);
-        let old_bytes = snapshots.size_bytes(old)?;
+        let old_bytes = size_of(old);
         let is_needed = retention.min_ms.is_some_and(is_recent)
             || in_use.contains(&old) && next_age_ms.is_some_and(|it| it < download_ms(old_bytes));
         if is_needed && !is_nearly_full {

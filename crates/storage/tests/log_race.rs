@@ -40,6 +40,13 @@ impl HookDisk {
         HookDisk { disk: disk.clone(), unreadable: Some(file), ..HookDisk::default() }
     }
 
+    fn check_readable(&self, path: &Path) -> io::Result<()> {
+        match self.unreadable.as_deref() == Some(path) {
+            true => Err(io::ErrorKind::PermissionDenied.into()),
+            false => Ok(()),
+        }
+    }
+
     fn wrap(&self, file: io::Result<Arc<dyn DiskFile>>) -> io::Result<Arc<dyn DiskFile>> {
         Ok(Arc::new(HookFile { file: file?, disk: self.clone() }))
     }
@@ -73,12 +80,11 @@ impl Disk for HookDisk {
         self.disk.list(dir)
     }
     fn len(&self, path: &Path) -> io::Result<Option<u64>> {
+        self.check_readable(path)?;
         self.disk.len(path)
     }
     fn open_read(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        if self.unreadable.as_deref() == Some(path) {
-            return Err(io::ErrorKind::PermissionDenied.into());
-        }
+        self.check_readable(path)?;
         self.wrap(self.disk.open_read(path))
     }
     fn open_write(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {

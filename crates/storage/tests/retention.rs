@@ -1,12 +1,12 @@
 //! Retention on a directory that Apache Kafka wrote, with and without readers.
 
 use crate::log_race::HookDisk;
-use crate::support::{load_fixture, open};
+use crate::support::{config, load_fixture, open};
 use quorate_base::{OffsetAndEpoch, Prng};
 use quorate_protocol::batch::encode_data_batch;
 use quorate_storage::{
     Disk, LogConfig, MemDisk, READ_GRACE_MS, Retention, SnapshotReads, SnapshotVoters, Snapshots,
-    clean, clean_unless_read, open_log, segments_in,
+    clean, clean_unless_read, open_log, open_node_dir, segments_in,
 };
 use std::path::Path;
 use std::sync::Arc;
@@ -188,5 +188,17 @@ fn unreadable_snapshot_neither_stops_retention_nor_replaces_another() {
             let last_good = ids.iter().rposition(|it| it != bad).unwrap();
             assert_eq!(snapshots.list().unwrap(), ids[last_good..], "{bad} with {retention:?}");
         }
+    }
+}
+
+#[test]
+fn start_passes_over_unreadable_files_that_it_does_not_need() {
+    let fixture = load_fixture("4.3.0/controller-1");
+    let (snapshots, end) = open(&fixture, 1).map(|it| (it.snapshots, it.log_end)).unwrap();
+    let old = snapshots.list().unwrap().into_iter().rev().skip(1).map(|id| snapshots.path(id));
+    for bad in old.chain([snapshots.dir().join("leader-epoch-checkpoint")]) {
+        let disk = Arc::new(HookDisk::denying(&fixture.fork(), bad));
+        let dir = open_node_dir(disk, &config(Path::new("/"), 1), &mut Prng::new(1), 0);
+        assert_eq!(dir.unwrap().log_end, end);
     }
 }
