@@ -8,13 +8,11 @@ use crate::inspection::Inspection;
 use crate::log::{self, LogState};
 use bytes::Bytes;
 use quorate_base::{Offset, OffsetAndEpoch};
-use quorate_storage::find_whole_batch;
+use quorate_storage::{find_whole_batch, read_pages};
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 
-/// A read fails for whole pages.
-const PAGE_BYTES: u64 = 4096;
 /// No checksum covers an offset, so some earlier batches may claim a higher one.
 const CANDIDATES_MAX: usize = 16;
 
@@ -55,18 +53,8 @@ fn find_around_errors(
     offset: Offset,
     read: impl Fn(&mut [u8], u64) -> io::Result<()>,
 ) -> Option<u64> {
-    let read = |start: u64, length: u64| {
-        let (mut bytes, mut done) = (vec![0; length as usize], 0);
-        while done < length {
-            let end = length.min(done + PAGE_BYTES - (start + done) % PAGE_BYTES);
-            let part = &mut bytes[done as usize..end as usize];
-            if read(part, start + done).is_err() {
-                part.fill(0);
-            }
-            done = end;
-        }
-        io::Result::Ok(Bytes::from(bytes))
-    };
+    let read =
+        |at: u64, length: u64| io::Result::Ok(Bytes::from(read_pages(at..at + length, &read)));
     let after = |at: &u64| find_whole_batch(at + 1..size, offset, &read).ok()?;
     let is_exact = |at: &u64| read(*at, 8).is_ok_and(|it| it[..] == offset.to_be_bytes());
     std::iter::successors(after(&0), after).take(CANDIDATES_MAX).find(is_exact)

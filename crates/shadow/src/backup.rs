@@ -109,9 +109,6 @@ impl Backup {
     }
 }
 
-/// The error for a bad sector.
-const EIO: i32 = 5;
-
 fn damaged(dir: &Path, error: StorageError) -> ShadowError {
     match error {
         StorageError::Corrupt { .. }
@@ -119,7 +116,7 @@ fn damaged(dir: &Path, error: StorageError) -> ShadowError {
         | StorageError::BadFile { .. } => {
             ShadowError::DamagedBackup { dir: dir.to_owned(), why: without_advice(&error) }
         }
-        StorageError::Io { ref source, .. } if source.raw_os_error() == Some(EIO) => {
+        _ if error.is_bad_sector() => {
             ShadowError::DamagedBackup { dir: dir.to_owned(), why: error.to_string() }
         }
         StorageError::Io { path, source, .. } => storage_at(&path, source),
@@ -170,6 +167,7 @@ mod tests {
 #[cfg(test)]
 #[test]
 fn bad_sector_counts_as_damage() {
+    const EIO: i32 = 5;
     let source = std::io::Error::from_raw_os_error(EIO);
     let error = StorageError::Io { doing: "read", path: "snapshot".into(), source };
     assert!(matches!(damaged(Path::new("backup"), error), ShadowError::DamagedBackup { .. }));

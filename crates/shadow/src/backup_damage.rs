@@ -7,7 +7,7 @@ use bytes::Bytes;
 use quorate_base::{Offset, OffsetAndEpoch};
 use quorate_protocol::batch::Batch;
 use quorate_storage::{
-    Disk, LogReader, ReadOnlyDisk, SnapshotReader, Snapshots, StorageError, open_log,
+    Disk, LogReader, ReadOnlyDisk, SnapshotReader, Snapshots, StorageError, open_log, read_pages,
     segment_file_name, segments_in,
 };
 use std::io;
@@ -126,19 +126,7 @@ fn without_start(dir: &Path, start: Offset) -> io::Result<ReadOnlyDisk> {
 
 fn read_around_errors(disk: &dyn Disk, path: &Path) -> io::Result<Vec<u8>> {
     let file = disk.open_read(path)?;
-    Ok(read_pages(file.len()?, |page, at| file.read_at(page, at)))
-}
-
-/// A page that cannot be read has zeros, and so counts as any other damage.
-fn read_pages(len: u64, read: impl Fn(&mut [u8], u64) -> io::Result<usize>) -> Vec<u8> {
-    const PAGE_BYTES: usize = 4096;
-    let mut bytes = vec![0; len as usize];
-    for (page, at) in bytes.chunks_mut(PAGE_BYTES).zip((0..).step_by(PAGE_BYTES)) {
-        if read(page, at).is_err() {
-            page.fill(0);
-        }
-    }
-    bytes
+    Ok(read_pages(0..file.len()?, |page, at| file.read_at(page, at)))
 }
 
 #[cfg(test)]
@@ -265,7 +253,7 @@ mod tests {
 
     #[test]
     fn bad_sector_does_not_hide_what_follows() {
-        let bytes = super::read_pages(9000, |page, at| {
+        let bytes = read_pages(0..9000, |page, at| {
             page.fill(1);
             if at == 4096 { Err(std::io::Error::other("bad sector")) } else { Ok(page.len()) }
         });

@@ -48,6 +48,25 @@ pub fn find_whole_batch<E>(
     Ok(None)
 }
 
+/// This part of a file. `read` fills a buffer from a position. A page where it fails has zeros, and so counts as any other damage.
+pub fn read_pages<T, E>(
+    part: Range<u64>,
+    read: impl Fn(&mut [u8], u64) -> Result<T, E>,
+) -> Vec<u8> {
+    const PAGE_BYTES: u64 = 4096;
+    let mut bytes = vec![0; part.end.saturating_sub(part.start) as usize];
+    let mut at = part.start;
+    while at < part.end {
+        let end = part.end.min((at + 1).next_multiple_of(PAGE_BYTES));
+        let page = &mut bytes[(at - part.start) as usize..(end - part.start) as usize];
+        if read(page, at).is_err() {
+            page.fill(0);
+        }
+        at = end;
+    }
+    bytes
+}
+
 /// The size of the batch, if these bytes can be a header in a metadata log.
 fn claimed_size(bytes: &[u8], min_offset: Offset) -> Option<u64> {
     // The magic byte excludes nearly every position.

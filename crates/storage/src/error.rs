@@ -288,6 +288,12 @@ impl StorageError {
         matches!(self, StorageError::Io { source, .. } if is_disk_full(source))
     }
 
+    /// Whether the disk has reported an error, as for a bad sector. Nothing is lost if only a permission or memory is missing.
+    pub fn is_bad_sector(&self) -> bool {
+        const EIO: i32 = 5;
+        matches!(self, StorageError::Io { source, .. } if source.raw_os_error() == Some(EIO))
+    }
+
     /// The exit code of a process that stops because of this error: 1 for a failed operation, 2 for wrong usage or
     /// configuration, 3 for a refusal that protects data.
     pub fn exit_code(&self) -> i32 {

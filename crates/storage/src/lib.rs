@@ -42,7 +42,7 @@ mod unfinished_restore;
 mod vote;
 
 pub use after_kafka::has_kafka_run;
-pub use batch_search::{BATCH_BYTES_MAX, find_whole_batch};
+pub use batch_search::{BATCH_BYTES_MAX, find_whole_batch, read_pages};
 pub use bootstrap::{BOOTSTRAP_CHECKPOINT, BootstrapRecords, load_bootstrap};
 pub use committed::{COMMITTED, CommittedStore, parse_committed};
 pub use copy_manifest::CopyManifest;

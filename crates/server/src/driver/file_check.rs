@@ -2,7 +2,6 @@
 
 use super::read_ahead::ReadAheadThread;
 use crate::telemetry::Telemetry;
-use nix::libc::EIO;
 use quorate_storage::{LogWriter, StorageError};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -91,7 +90,7 @@ pub(super) fn as_damage(error: &StorageError) -> Option<StorageError> {
         StorageError::Corrupt { file, position, why } => {
             Some(damage(file.clone(), format_args!("at byte {position}, {why}")))
         }
-        StorageError::Io { doing: "read", path, source } if source.raw_os_error() == Some(EIO) => {
+        StorageError::Io { doing: "read", path, source } if error.is_bad_sector() => {
             Some(damage(path.clone(), format_args!("it cannot be read ({source})")))
         }
         _ => None,
@@ -113,6 +112,6 @@ fn only_a_read_that_the_disk_fails_is_damage() {
         let source = std::io::Error::from_raw_os_error(code);
         as_damage(&StorageError::Io { doing, path: "a.log".into(), source }).is_some()
     };
-    assert!(shows_damage("read", EIO));
+    assert!(shows_damage("read", nix::libc::EIO));
     assert!(!shows_damage("read", nix::libc::ENOMEM) && !shows_damage("open", nix::libc::EMFILE));
 }
