@@ -3,7 +3,7 @@
 
 use crate::files::{self, Entry, EntryKind};
 use crate::finding::{Finding, Kind, Location};
-use crate::log::LogState;
+use crate::log_state::LogState;
 use quorate_base::{Epoch, Offset, OffsetAndEpoch, Uuid};
 use quorate_storage::{
     PARTITION_METADATA, QUORUM_STATE, REPLACED_DIR, SAVED_SUFFIX, parse_snapshot_file_name,

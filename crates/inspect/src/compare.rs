@@ -2,7 +2,7 @@
 //! the highest offset that both have.
 
 use crate::inspection::{InspectOptions, inspect};
-use crate::log::ImageAt;
+use crate::log_state::ImageAt;
 use crate::snapshots;
 use quorate_base::{Offset, OffsetAndEpoch, Uuid};
 use quorate_client::{LiveError, LiveImage, LiveOptions, Options};

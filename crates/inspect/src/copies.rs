@@ -2,7 +2,7 @@
 //! so this compares the checksums of the batches. Replicas copy batches byte for byte.
 
 use crate::files::{BatchReader, Next};
-use crate::log::{LogState, SegmentState};
+use crate::log_state::{LogState, SegmentState};
 use quorate_base::{Epoch, Offset, OffsetAndEpoch};
 use quorate_client::{Attempts, LiveError, LiveLog, LiveOptions, Step};
 use quorate_protocol::batch::BatchHeader;

@@ -4,7 +4,8 @@ use crate::auxiliary_files::{self, LogFiles};
 use crate::behind_damage;
 use crate::files;
 use crate::finding::{Finding, Kind, Location, Severity};
-use crate::log::{self, LogState};
+use crate::log::{self, Part};
+use crate::log_state::LogState;
 use crate::snapshots::{self, SnapshotState};
 use crate::vote::{self, VoteState};
 use quorate_base::{Epoch, NodeId, Offset, OffsetAndEpoch, ReplicaKey};
@@ -469,8 +470,8 @@ fn read_log(
     let has_snapshot = sorted.snapshots.iter().any(|(id, _)| id.offset > 0);
     let is_deleted = inspection.has_lost_mark() && !has_snapshot;
     let committed = inspection.committed;
-    inspection.log =
-        log::scan(&sorted.segments, 0, &sorted.snapshots, stop_at, committed, findings);
+    let parts = Vec::from_iter(sorted.segments.iter().map(|(base, path)| Part::whole(*base, path)));
+    inspection.log = log::scan(&parts, &sorted.snapshots, stop_at, committed, findings);
     if sorted.segments.is_empty() && !is_deleted && !inspection.has_lost_segments() {
         let newest = sorted.snapshots.last().map(|(id, _)| *id).filter(|id| id.offset > 0);
         let kind = Kind::NoSegments { snapshot: newest };
@@ -484,8 +485,8 @@ fn read_log(
     if is_deleted && inspection.log.end.offset == 0 || inspection.has_lost_segments() {
         findings.push(Finding { place: Location::of(dir), kind: Kind::LogDeleted });
     }
-    if let Some(rest) = behind_damage::find(&inspection.log) {
-        let kind = Kind::SnapshotCoversDamage { snapshot: rest.snapshot };
+    if let Some(snapshot) = behind_damage::covering_snapshot(&inspection.log) {
+        let kind = Kind::SnapshotCoversDamage { snapshot };
         findings.push(Finding { place: Location::of(dir), kind });
     }
     if !inspection.log.is_replaced {

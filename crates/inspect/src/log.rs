@@ -2,112 +2,50 @@
 
 use crate::files::{BatchReader, Next};
 use crate::finding::{BatchFile, Finding, Kind, Location};
+use crate::log_state::{ImageAt, LeaderAt, LogState, SegmentState};
 use crate::replaced_log;
 use crate::snapshots::{self, SnapshotState};
 use crate::voters::{self, KRAFT_VERSION_MAX, VotersAt, voter_ids};
-use quorate_base::{Epoch, NodeId, Offset, OffsetAndEpoch};
+use quorate_base::{Epoch, Offset, OffsetAndEpoch};
 use quorate_metadata::{Image, Replayer, load_values};
 use quorate_protocol::batch::{Batch, BatchErrorKind};
 use quorate_protocol::control::{ControlRecord, Voter, control_records};
 use quorate_storage::{BOOTSTRAP_SNAPSHOT_ID, EpochStart, FileDisk, has_kafka_run};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-/// The state of a segment.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct SegmentState {
-    /// The offset in the file name.
-    pub base_offset: Offset,
-    /// The file.
+/// A segment, or some batches of it.
+pub(crate) struct Part {
+    /// The offset of the first batch.
+    pub base: Offset,
     pub path: PathBuf,
-    /// Its size.
-    pub bytes: u64,
-    /// The bytes before its first batch that is read. Only `recover` skips any: it continues after a damaged part.
-    pub skipped_bytes: u64,
-    /// The end of the complete batches that continue the log.
-    pub whole_bytes: u64,
-    /// The number of these batches.
-    pub batches: u64,
-    /// The offset after their last record.
-    pub end_offset: Offset,
+    /// The range may end after the file.
+    pub bytes: Range<u64>,
 }
 
-/// The leader of an epoch, according to its LeaderChange record.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct LeaderAt {
-    /// The offset of the record.
-    pub offset: Offset,
-    /// The epoch.
-    pub epoch: Epoch,
-    /// The leader.
-    pub leader_id: NodeId,
-    /// The voters in the record.
-    pub voters: Vec<NodeId>,
-}
+impl Part {
+    pub fn whole(base: Offset, path: &Path) -> Part {
+        Part { base, path: path.to_owned(), bytes: 0..u64::MAX }
+    }
 
-/// The metadata at an offset.
-#[derive(Clone, Debug)]
-pub struct ImageAt {
-    /// The metadata.
-    pub image: Image,
-    /// The end of the applied log.
-    pub at: OffsetAndEpoch,
-    /// Where the replay started: at 0, or at the end of a snapshot.
-    pub base: OffsetAndEpoch,
-    /// The number of metadata records applied since then.
-    pub records: u64,
-}
-
-/// Everything read from segments and snapshots.
-#[derive(Clone, Debug, Default)]
-pub struct LogState {
-    /// The segments, by offset. For segments after damage, only the size is known.
-    pub segments: Vec<SegmentState>,
-    /// The snapshots, by offset.
-    pub snapshots: Vec<SnapshotState>,
-    /// The epochs that start in the log.
-    pub epochs: Vec<EpochStart>,
-    /// The first offset of the log.
-    pub start: Offset,
-    /// The end of the readable log and the epoch of its last record. If the newest complete snapshot ends later, its
-    /// id.
-    pub end: OffsetAndEpoch,
-    /// The timestamp of the last batch, in milliseconds since the Unix epoch.
-    pub last_timestamp_ms: Option<i64>,
-    /// The last LeaderChange record.
-    pub leader: Option<LeaderAt>,
-    /// The `kraft.version` at the end.
-    pub kraft_version: i16,
-    /// The voter set at the end. `None` in a static quorum.
-    pub voters: Option<VotersAt>,
-    /// The latest image that can be built.
-    pub image: Option<ImageAt>,
-    /// Where damage stopped the reading: the segment, and the position in it.
-    pub damaged: Option<(PathBuf, u64)>,
-    /// Whether the next start replaces the segments by the newest snapshot, which contradicts them. The other fields then show the
-    /// log after that start. Of the segments, only the size is known.
-    pub is_replaced: bool,
-}
-
-impl LogState {
-    /// The time of the last record, in milliseconds since the Unix epoch. It may be in a snapshot.
-    pub fn written_ms(&self) -> Option<i64> {
-        let newest = self.snapshots.iter().rfind(|it| it.is_whole);
-        self.last_timestamp_ms.or_else(|| newest?.last_contained_log_timestamp_ms)
+    fn read_from(&self, position: u64) -> std::io::Result<BatchReader> {
+        let mut reader = BatchReader::open_at(&self.path, position)?;
+        reader.size = reader.size.min(self.bytes.end);
+        Ok(reader)
     }
 }
 
-/// Reads segments (base offset and path, ascending) and snapshots (id and path, ascending). `stop_at` is the offset for
+/// Reads segments (ascending) and snapshots (id and path, ascending). `stop_at` is the offset for
 /// the image; the rest of the log is still read. `committed` is the offset that the node has saved as committed, if
-/// any. The first segment is read from byte `skipped_bytes` on.
+/// any.
 pub(crate) fn scan(
-    segments: &[(Offset, PathBuf)],
-    skipped_bytes: u64,
+    segments: &[Part],
     snapshots: &[(OffsetAndEpoch, PathBuf)],
     stop_at: Option<Offset>,
     committed: Option<OffsetAndEpoch>,
     findings: &mut Vec<Finding>,
 ) -> LogState {
-    let start = segments.first().map_or(0, |(base, _)| *base);
+    let start = segments.first().map_or(0, |it| it.base);
     let mut scan = Scan {
         state: LogState { start, ..LogState::default() },
         replay: (start == 0).then(|| Replay::new(Image::empty(), OffsetAndEpoch::default())),
@@ -118,7 +56,7 @@ pub(crate) fn scan(
         batch_ends: OffsetAndEpoch::default(),
         findings,
     };
-    scan.run(segments, skipped_bytes);
+    scan.run(segments);
     let mut state = scan.state;
     replaced_log::apply(&mut state, stop_at, committed, findings);
     state
@@ -152,7 +90,7 @@ struct Scan<'a> {
 }
 
 impl Scan<'_> {
-    fn run(&mut self, segments: &[(Offset, PathBuf)], skipped_bytes: u64) {
+    fn run(&mut self, segments: &[Part]) {
         let start = self.state.start;
         self.batch_ends.offset = start;
         // Snapshots that end before the log are only needed for the first voter set.
@@ -162,7 +100,7 @@ impl Scan<'_> {
         self.check_start(segments);
         self.pass_snapshots();
         let mut due = start;
-        for (i, (base, path)) in segments.iter().enumerate() {
+        for (i, part @ Part { base, path, .. }) in segments.iter().enumerate() {
             if *base != due {
                 let (place, found) = (Location::of(path).offset(*base), *base);
                 let kind = if found > due {
@@ -174,8 +112,7 @@ impl Scan<'_> {
                 self.give_up(&segments[i..]);
                 break;
             }
-            let is_last = i + 1 == segments.len();
-            let whole = self.segment(*base, path, if i == 0 { skipped_bytes } else { 0 }, is_last);
+            let whole = self.segment(part, segments.get(i + 1));
             due = self.batch_ends.offset.max(*base);
             if !whole {
                 self.give_up(&segments[i + 1..]);
@@ -185,9 +122,9 @@ impl Scan<'_> {
         self.finish();
     }
 
-    fn check_start(&mut self, segments: &[(Offset, PathBuf)]) {
+    fn check_start(&mut self, segments: &[Part]) {
         let start = self.state.start;
-        let Some((_, path)) = segments.first() else { return };
+        let Some(Part { path, .. }) = segments.first() else { return };
         let newest = self.state.snapshots.last().map(|it| it.id);
         if start == 0 || !self.snapshots.is_empty() {
             return;
@@ -200,7 +137,9 @@ impl Scan<'_> {
     }
 
     /// Returns false if the log cannot be read any further.
-    fn segment(&mut self, base: Offset, path: &PathBuf, skipped_bytes: u64, is_last: bool) -> bool {
+    fn segment(&mut self, part: &Part, next: Option<&Part>) -> bool {
+        let (base, path, skipped_bytes) = (part.base, &part.path, part.bytes.start);
+        let is_last = next.is_none();
         let mut state = SegmentState {
             base_offset: base,
             path: path.clone(),
@@ -210,11 +149,12 @@ impl Scan<'_> {
             batches: 0,
             end_offset: base,
         };
-        let mut reader = match BatchReader::open_at(path, skipped_bytes) {
+        let mut reader = match part.read_from(skipped_bytes) {
             Ok(reader) => reader,
             Err(error) => {
                 self.note(Location::of(path), Kind::Unreadable { why: error.to_string() });
                 self.state.damaged = Some((path.clone(), 0));
+                state.bytes = std::fs::metadata(path).map_or(0, |it| it.len());
                 self.state.segments.push(state);
                 return false;
             }
@@ -231,7 +171,7 @@ impl Scan<'_> {
                 Next::End => break,
                 Next::Batch(batch) => match self
                     .misplaced(&batch, due, state.batches == 0)
-                    .or_else(|| self.doubtful_epoch(&batch, path))
+                    .or_else(|| self.doubtful_epoch(&batch, part, next))
                 {
                     Some(kind) => kind,
                     None => {
@@ -297,13 +237,17 @@ impl Scan<'_> {
 
     /// No checksum covers an epoch. If a batch raises it and the next one lowers it, either may be damaged. So the log ends before
     /// both: with a wrong epoch at its end, it would count as newer than every whole log.
-    fn doubtful_epoch(&self, batch: &Batch, path: &Path) -> Option<Kind> {
+    fn doubtful_epoch(&self, batch: &Batch, part: &Part, next: Option<&Part>) -> Option<Kind> {
         let from = batch.header.partition_leader_epoch;
         if self.last_epoch == Some(from) {
             return None;
         }
         let end = batch.position + batch.bytes.len() as u64;
-        let Next::Batch(next) = BatchReader::open_at(path, end).ok()?.next() else { return None };
+        let next = match (part.read_from(end).ok()?.next(), next) {
+            (Next::End, Some(next)) => next.read_from(next.bytes.start).ok()?.next(),
+            (found, _) => found,
+        };
+        let Next::Batch(next) = next else { return None };
         let to = next.header.partition_leader_epoch;
         // An epoch below the previous one is wrong in any case.
         (self.last_epoch.unwrap_or(0)..from)
@@ -497,9 +441,9 @@ impl Scan<'_> {
         before.map(|it| it.epoch)
     }
 
-    fn give_up(&mut self, rest: &[(Offset, PathBuf)]) {
+    fn give_up(&mut self, rest: &[Part]) {
         let mut bytes = 0;
-        for (base_offset, path) in rest {
+        for Part { base: base_offset, path, .. } in rest {
             let size = std::fs::metadata(path).map_or(0, |it| it.len());
             bytes += size;
             self.state.segments.push(SegmentState {
@@ -512,7 +456,7 @@ impl Scan<'_> {
                 end_offset: *base_offset,
             });
         }
-        if let Some((_, path)) = rest.first() {
+        if let Some(Part { path, .. }) = rest.first() {
             self.state.damaged.get_or_insert_with(|| (path.clone(), 0));
             self.note(Location::of(path), Kind::Unreachable { segments: rest.len(), bytes });
         }

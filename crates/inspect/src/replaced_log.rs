@@ -2,7 +2,7 @@
 //! committed. The next start gives it up, so an inspection must not count it either.
 
 use crate::finding::{Finding, Kind, Location};
-use crate::log::{ImageAt, LogState};
+use crate::log_state::{ImageAt, LogState};
 use crate::snapshots::{self, SnapshotState};
 use crate::voters::VotersAt;
 use quorate_base::{Offset, OffsetAndEpoch};

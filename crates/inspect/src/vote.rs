@@ -2,7 +2,7 @@
 
 use crate::files;
 use crate::finding::{Finding, Kind, Location};
-use crate::log::LogState;
+use crate::log_state::LogState;
 use crate::voters::voter_ids;
 use quorate_base::{NodeId, ReplicaKey};
 use quorate_storage::{

@@ -118,7 +118,15 @@ fn without_start(dir: &Path, start: Offset) -> io::Result<ReadOnlyDisk> {
         bytes[*at..].starts_with(&start.to_be_bytes())
             && Batch::parse(&bytes.slice(*at..), 0).is_ok_and(|it| it.is_valid_crc())
     };
-    let position = (0..bytes.len()).find(is_first).unwrap_or(bytes.len());
+    // No checksum covers an offset, so a neighbor may claim this one too.
+    let is_continued = |at: &usize| {
+        Batch::parse(&bytes.slice(*at..), 0).is_ok_and(|it| {
+            let rest = &bytes[at + it.bytes.len()..];
+            rest.is_empty() || rest.starts_with(&it.header.end_offset().to_be_bytes())
+        })
+    };
+    let position = (0..bytes.len()).filter(is_first).min_by_key(|at| !is_continued(at));
+    let position = position.unwrap_or(bytes.len());
     earlier.into_iter().for_each(|base| disk.hide(&path(base)));
     disk.create(&path(start))?.write_at(&bytes[position..], 0)?;
     Ok(disk)
@@ -276,7 +284,8 @@ mod tests {
             };
             for at in (0..whole.len()).filter(|at| !is_first_epoch(at)) {
                 let mut bytes = whole.clone();
-                bytes[at] ^= 0x40;
+                // The lowest bit of an offset gives that of a neighbor.
+                bytes[at] ^= if at % batch_bytes == 7 { 1 } else { 0x40 };
                 replace(&bytes);
                 let backup = Backup::open(home.path()).unwrap();
                 let offset = base.map_or(0, |base| base + (at / batch_bytes) as i64);

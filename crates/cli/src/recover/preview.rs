@@ -95,6 +95,9 @@ fn write_kept(out: &mut String, plan: &Plan) -> std::fmt::Result {
             it.image.content_hash()
         )?;
     }
+    for it in source.borrowed_files() {
+        writeln!(out, "  a damaged part is taken from {}", it.display())?;
+    }
     for it in &plan.skipped_files {
         writeln!(out, "  left out: {it}")?;
     }

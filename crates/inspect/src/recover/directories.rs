@@ -2,6 +2,7 @@
 
 use super::backup::COPY_INFIX;
 use super::new_log::{interrupted_exchange, real_log_dir};
+use super::other_logs::are_strangers;
 use super::plan::{Candidate, Plan, PlanError, Request, old_voters};
 use crate::behind_damage;
 use crate::finding::Kind;
@@ -72,6 +73,7 @@ pub(super) fn read_all(request: &Request) -> Result<Vec<Candidate>, PlanError> {
             holder: lock_holder(&directory.join(LOCK)).unwrap_or_default(),
             is_requested_target: request.target.iter().any(|it| same_path(&directory, it)),
             directory,
+            own_end: found.log_end(),
             inspection: found,
             key,
             is_voter: false,
@@ -79,6 +81,7 @@ pub(super) fn read_all(request: &Request) -> Result<Vec<Candidate>, PlanError> {
             had: None,
         });
     }
+    continue_damaged_logs(&mut candidates);
     for i in 0..candidates.len() {
         candidates[i].had =
             candidates.iter().filter_map(|it| it.knows_more_of(&candidates[i])).max();
@@ -132,11 +135,29 @@ pub(super) fn check_is_controller(target: &Candidate, kept: &Inspection) -> Resu
     )))
 }
 
-/// Inspects a directory, and keeps as much of its log as possible.
+/// Inspects a directory by itself.
 pub(super) fn read(directory: &Path) -> Inspection {
-    let mut found = inspect(&InspectOptions::of(directory)).with_trial_start();
-    behind_damage::continue_log(&mut found);
-    found
+    inspect(&InspectOptions::of(directory)).with_trial_start()
+}
+
+/// Keeps as much of each damaged log as all files together allow.
+fn continue_damaged_logs(candidates: &mut [Candidate]) {
+    let route = |own: &Candidate| {
+        let others =
+            candidates.iter().filter(|it| it.directory != own.directory).map(|it| &it.inspection);
+        let others = others.filter(|it| {
+            !are_strangers(it, &own.inspection) && !are_strangers(&own.inspection, it)
+        });
+        behind_damage::route(&own.inspection.log, &Vec::from_iter(others.map(|it| &it.log)))
+    };
+    let routes = candidates
+        .iter()
+        .map(|it| behind_damage::is_interrupted(&it.inspection).then(|| route(it))?);
+    for (route, it) in Vec::from_iter(routes).into_iter().zip(candidates) {
+        if let Some(route) = route {
+            behind_damage::continue_log(&mut it.inspection, route);
+        }
+    }
 }
 
 /// A file that is named like a segment after the end of the log, and was not read. Without a committed mark, nothing else shows

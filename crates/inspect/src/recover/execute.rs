@@ -108,7 +108,7 @@ pub fn execute(
     for it in &plan.candidates {
         locks.push(disk.lock(&it.directory.join(LOCK))?);
         let now = read(&it.directory).log_end();
-        let planned = it.inspection.log_end();
+        let planned = it.own_end;
         if now != planned {
             let directory = it.directory.clone();
             return Err(ExecuteError::Changed { directory, planned, now });

@@ -3,7 +3,7 @@
 use super::plan::{Candidate, Plan, Refusal, old_voters};
 use crate::Inspection;
 use crate::copies::{Relation, compare_logs};
-use crate::log::LogState;
+use crate::log_state::LogState;
 use crate::vote::same_replica;
 use quorate_base::{Epoch, OffsetAndEpoch, RECOVERY_EPOCH_GAP, RESTORE_OFFSET_MARGIN, Uuid};
 use std::collections::BTreeSet;
@@ -76,7 +76,7 @@ pub(super) fn compare(plan: &mut Plan) {
             let advice = match end.offset > common.unwrap_or(0) {
                 true => "To keep the other log, give only its directory and those of its copies",
                 false if it.inspection.log.damaged.is_some() => {
-                    "Its own log is damaged before them, and is not read any further. Add the directories of brokers, which may have them"
+                    "Its own log is damaged before them, and no other directory fills the gap. Add the directories of brokers, which may have them"
                 }
                 false => {
                     "Its own log has lost them too. Add the directories of brokers, which may have them"
@@ -130,7 +130,7 @@ fn may_continue(kept: &Inspection, other: &Inspection) -> bool {
 
 /// Whether the voters of two logs show that they belong to two quorums. Directory ids are random, so only logs of one quorum know
 /// the same one.
-fn are_strangers(kept: &Inspection, other: &Inspection) -> bool {
+pub(super) fn are_strangers(kept: &Inspection, other: &Inspection) -> bool {
     let is_alone = |it: &Inspection| old_voters(it).len() == 1;
     let directories = |it: &Inspection| -> Option<BTreeSet<Uuid>> {
         let keys = old_voters(it).into_iter().chain(it.known_voters.iter().copied());

@@ -52,8 +52,10 @@ pub struct Request {
 pub struct Candidate {
     /// The directory.
     pub directory: PathBuf,
-    /// Its content.
+    /// Its content. The files of other directories may stand in for damaged parts of the log.
     pub inspection: Inspection,
+    /// The end of its log, as `fsck` shows it.
+    pub(super) own_end: OffsetAndEpoch,
     /// The node id and the directory id.
     pub key: ReplicaKey,
     /// Whether the node is a voter, according to the best log.
@@ -69,6 +71,14 @@ pub struct Candidate {
 }
 
 impl Candidate {
+    /// The files of other directories that stand in for damaged parts of this log.
+    pub fn borrowed_files(&self) -> BTreeSet<&PathBuf> {
+        let log = &self.inspection.log;
+        let all =
+            log.segments.iter().map(|it| &it.path).chain(log.snapshots.iter().map(|it| &it.path));
+        all.filter(|it| it.parent() != self.inspection.metadata_dir.as_deref()).collect()
+    }
+
     fn is_empty(&self) -> bool {
         self.inspection.log_end().offset == 0
     }
@@ -239,7 +249,8 @@ pub fn plan(request: &Request) -> Result<Plan, PlanError> {
 
 /// Makes the plan from the inspected directories, without reading files again.
 fn decide(request: &Request, mut candidates: Vec<Candidate>) -> Result<Plan, PlanError> {
-    let rank = |it: &Candidate| (it.inspection.log_end(), it.inspection.log.image.is_some());
+    let rank =
+        |it: &Candidate| (it.inspection.log_end(), it.inspection.log.image.is_some(), it.own_end);
     candidates.sort_by_key(|it| std::cmp::Reverse(rank(it)));
     let best = &candidates[0].inspection;
     let old_voters = old_voters(best);

@@ -42,7 +42,8 @@ pub fn space_warnings(plan: &Plan, backup_dir: Option<&Path>) -> Vec<String> {
 
 fn new_log_bytes(plan: &Plan) -> u64 {
     let kept = &plan.source().inspection;
-    let segments: u64 = kept.log.segments.iter().map(|it| it.whole_bytes).sum();
+    let segments: u64 =
+        kept.log.segments.iter().map(|it| it.whole_bytes.saturating_sub(it.skipped_bytes)).sum();
     let snapshots = kept_snapshots(kept);
     let sizes = snapshots.iter().map(|(_, path)| fs::metadata(path).map_or(0, |it| it.len()));
     // The snapshot with the raised numbers is about as large as the last one.
