@@ -264,3 +264,38 @@ fn older_keytab_replaces_the_keys_only_if_the_kdc_uses_it() -> TestResult<()> {
     refused(listener.log_in(&before), "needs key version 3")?;
     kdc.finish()
 }
+
+#[test]
+fn key_that_the_kdc_lacks_is_reported_and_replaces_nothing() -> TestResult<()> {
+    let (kdc, other) = (Kdc::start()?, Kdc::start()?);
+    other.admin(&format!("ktadd -k newer {SERVICE}"))?;
+    let install = |from: String| {
+        std::fs::copy(from, kdc.path("next"))
+            .and_then(|_| std::fs::rename(kdc.path("next"), kdc.path("used")))
+            .map_err(fault)
+    };
+    install(kdc.path("kafka"))?;
+    let settings = kdc.settings(SERVICE, "used");
+    let (listener, source) =
+        (Listener::open(&settings)?, TicketSource::open(&settings).map_err(fault)?);
+    let state = || listener.0.failure().or(source.unusable_file()).map_or(Ok(()), Err);
+    let (before, foreign) = (ticket(&settings)?, ticket(&other.settings("alice", "alice"))?);
+
+    install(other.path("newer"))?;
+    wait_for("the listener has read it", DEADLINE, || listener.log_in(&foreign))?;
+    wait_for("it is reported", DEADLINE, || refused(state(), "The former key is in use"))?;
+    listener.log_in(&*ticket(&settings)?)?;
+
+    install(kdc.path("kafka"))?;
+    wait_for("the wrong key is forgotten", DEADLINE, || {
+        refused(listener.log_in(&foreign), "needs key version 3")
+    })?;
+    wait_for("the report ends", DEADLINE, || state().map_err(fault))?;
+
+    kdc.admin(&format!("ktadd -k rotated {SERVICE}"))?;
+    install(kdc.path("rotated"))?;
+    wait_for("the old key is revoked", DEADLINE, || {
+        refused(listener.log_in(&before), "needs key version 2")
+    })?;
+    other.finish().and(kdc.finish())
+}

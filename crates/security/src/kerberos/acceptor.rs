@@ -6,6 +6,7 @@ use super::files::Keytab;
 use super::key::{Encrypted, Key, SUPPORTED, Usage, supported_types};
 use super::messages::{ApRequest, Authenticator, Ticket};
 use super::name::Name;
+use super::own_keys::OwnKeys;
 use super::{ReplayCache, tokens, unix_time};
 use crate::RELOAD_INTERVAL;
 use crate::refreshed::Refreshed;
@@ -24,6 +25,7 @@ pub struct Acceptor {
     principal: Name,
     keytab: Refreshed<Arc<Keytab>>,
     newest: Arc<Mutex<Option<Newest>>>,
+    own_keys: Arc<OwnKeys>,
     /// Reads `krb5.conf` again, only to learn whether the next start could.
     conf_check: Refreshed<()>,
     rules: KerberosRules,
@@ -49,7 +51,8 @@ impl Acceptor {
         };
         let principal = Name::parse(principal, conf.default_realm())?;
         let newest: Arc<Mutex<Option<Newest>>> = Arc::default();
-        let (owner, known) = (principal.clone(), newest.clone());
+        let own_keys = OwnKeys::of_process(&principal, &path);
+        let (owner, known, tried) = (principal.clone(), newest.clone(), own_keys.clone());
         let last_version = Cell::new(0);
         let read = move || {
             let keytab = Arc::new(Keytab::read(&path, &owner)?);
@@ -61,7 +64,9 @@ impl Acceptor {
                 );
             }
             let mut known = known.lock().unwrap_or_else(PoisonError::into_inner);
-            if known.as_ref().is_none_or(|it| it.keytab.newest_version() <= version) {
+            if known.as_ref().is_none_or(|it| {
+                it.keytab.newest_version() <= version || tried.is_disproved(&it.keytab)
+            }) {
                 *known = Some(Newest {
                     keytab: keytab.clone(),
                     read_at: unix_time(SystemTime::now()).0,
@@ -81,6 +86,7 @@ impl Acceptor {
             principal,
             keytab,
             newest,
+            own_keys,
         })
     }
 
@@ -117,7 +123,9 @@ impl Acceptor {
         let with_file = keytab.decrypt(Usage::Ticket, &request.ticket);
         let fits_file = with_file.is_some();
         let with_newer = || newer.as_ref()?.keytab.decrypt(Usage::Ticket, &request.ticket);
-        let Some(plain) = with_file.or_else(with_newer) else {
+        let with_former =
+            || self.own_keys.valid_former()?.keytab.decrypt(Usage::Ticket, &request.ticket);
+        let Some(plain) = with_file.or_else(with_newer).or_else(with_former) else {
             self.keytab.refresh_soon();
             return Err(self.why_no_key_fits(&keytab, &request.ticket));
         };

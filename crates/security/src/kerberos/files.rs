@@ -45,6 +45,12 @@ impl Keytab {
         self.0[0].0
     }
 
+    pub fn has_same_keys(&self, other: &Keytab) -> bool {
+        let fingerprint =
+            |(version, key): &(u32, Key)| (*version, key.checksum(Usage::TgsChecksum, &[]));
+        self.0.iter().map(fingerprint).eq(other.0.iter().map(fingerprint))
+    }
+
     pub fn keys_of(&self, version: u32) -> impl Iterator<Item = &Key> {
         self.0.iter().filter(move |it| it.0 == version).map(|(_, key)| key)
     }

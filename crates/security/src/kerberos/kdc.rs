@@ -2,10 +2,10 @@
 
 use super::conf::Krb5Conf;
 use super::der::{self, Der};
-use super::files::Keytab;
 use super::key::{Encrypted, Key, SUPPORTED, Usage, supported_types};
 use super::messages::{ApRequest, Authenticator, Credential, VERSION};
 use super::name::Name;
+use super::own_keys::LoginKey;
 use super::refusals::Refusals;
 use super::{MESSAGE_MAX_BYTES, random_number, unix_time};
 use crate::names::{BlockingResolver, Fallback};
@@ -13,7 +13,7 @@ use picky_krb::constants::error_codes as codes;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
+use std::sync::PoisonError;
 use std::time::{Duration, Instant, SystemTime};
 
 /// After this time without a whole response, the next KDC is asked.
@@ -58,14 +58,13 @@ impl Kdc {
         Ok(Kdc { realm: realm.to_owned(), addresses: conf.kdcs(realm)?, names, responded: None })
     }
 
-    /// Gets a ticket-granting ticket with the newest key in a keytab.
+    /// Gets a ticket-granting ticket with the newest key in a keytab. `path` is for messages.
     pub fn log_in(
         &mut self,
         client: &Name,
         path: &Path,
-        refused: &Mutex<Refusals>,
+        LoginKey { keytab, refused }: &LoginKey,
     ) -> Result<Credential, String> {
-        let keytab = Keytab::read(path, client)?;
         let version = keytab.newest_version();
         let keys: Vec<&Key> = keytab.keys_of(version).collect();
         let types: Vec<u32> = keys.iter().map(|it| it.key_type()).collect();
@@ -102,7 +101,6 @@ impl Kdc {
         let proof = (PROOF_BY_TIMESTAMP, key.encrypt(Usage::Timestamp, &now)?);
         // The threads of all hosts take turns, so that only one of them fails.
         let mut refused = refused.lock().unwrap_or_else(PoisonError::into_inner);
-        refused.use_key(keys[0].checksum(Usage::TgsChecksum, &[]).1);
         let response = self.prove(&request.encode(Some(proof)), &mut refused)?;
         open(&response.ok_or_else(wrong_key)?)?.ok_or_else(wrong_key)
     }

@@ -10,6 +10,7 @@ mod kdc;
 mod key;
 mod messages;
 mod name;
+mod own_keys;
 mod refusals;
 mod replays;
 mod tickets;

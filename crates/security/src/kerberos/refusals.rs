@@ -11,10 +11,9 @@ const FIRST_PAUSES: [Duration; 3] =
 /// The pause after each later failure, and for a key that has been replaced.
 const LONGEST_PAUSE: Duration = Duration::from_secs(15 * 60);
 
-/// What the KDCs have said about the key that was used last.
+/// What the KDCs have said about one key.
 #[derive(Default)]
 pub(super) struct Refusals {
-    fingerprint: Vec<u8>,
     /// Failed logins since the last successful one.
     failures: usize,
     paused_until: Option<Instant>,
@@ -24,13 +23,6 @@ pub(super) struct Refusals {
 }
 
 impl Refusals {
-    /// Forgets everything if this is another key.
-    pub fn use_key(&mut self, fingerprint: Vec<u8>) {
-        if self.fingerprint != fingerprint {
-            *self = Refusals { fingerprint, ..Refusals::default() };
-        }
-    }
-
     pub fn is_empty(&self) -> bool {
         self.refused_by.is_empty()
     }

@@ -5,7 +5,7 @@ use super::conf::Krb5Conf;
 use super::files::{Keytab, read_ticket_cache};
 use super::kdc::Kdc;
 use super::name::Name;
-use super::refusals::Refusals;
+use super::own_keys::OwnKeys;
 use super::{Credential, unix_time};
 use crate::names::check_any_resolves;
 use crate::refreshed::{Fetched, FileCheck, Refreshed};
@@ -29,7 +29,6 @@ const UNUSED_MAX: Duration = Duration::from_secs(300);
 /// The tickets of one client, by the host of the server.
 pub struct TicketSource {
     settings: Arc<KerberosSettings>,
-    refused: Arc<Mutex<Refusals>>,
     hosts: Mutex<BTreeMap<String, Host>>,
     file_check: FileCheck,
 }
@@ -51,7 +50,6 @@ impl TicketSource {
         check_files(settings)?;
         Ok(TicketSource {
             settings: Arc::new(settings.clone()),
-            refused: Arc::default(),
             hosts: Mutex::default(),
             file_check: FileCheck::default(),
         })
@@ -134,28 +132,31 @@ impl TicketSource {
             let oldest = hosts.values().map(|it| it.used).min();
             hosts.retain(|_, it| Some(it.used) != oldest);
         }
-        let (settings, refused, name) = (self.settings.clone(), self.refused.clone(), host.clone());
-        let fetch = move || fetch(&settings, &refused, &name);
+        let (settings, name) = (self.settings.clone(), host.clone());
+        let fetch = move || fetch(&settings, &name);
         let ticket = Arc::new(Refreshed::start("Kerberos tickets", REJECTED_PAUSE, fetch)?);
         hosts.insert(host, Host { ticket: ticket.clone(), used: Instant::now() });
         Ok(ticket)
     }
 }
 
-/// Returns the addresses of the KDCs.
-fn check_files(settings: &KerberosSettings) -> Result<Vec<String>, String> {
+fn check_files(settings: &KerberosSettings) -> Result<(Krb5Conf, Proof), String> {
     let conf = Krb5Conf::load(settings)?;
     let proof = Proof::find(settings, &conf)?;
     if let Proof::Keytab(client, path) = &proof {
         Keytab::read(path, client)?;
     }
-    conf.kdcs(proof.realm())
+    conf.kdcs(proof.realm())?;
+    Ok((conf, proof))
 }
 
 /// A start itself does not wait for DNS, but would get no ticket without it.
 fn check_next_start(settings: &KerberosSettings) -> Result<(), String> {
-    check_any_resolves(&check_files(settings)?, super::kdc::LOOK_UP_TIMEOUT)
-        .map_err(|why| format!("it would find no KDC: {why}"))
+    let (conf, proof) = check_files(settings)?;
+    check_any_resolves(&conf.kdcs(proof.realm())?, super::kdc::LOOK_UP_TIMEOUT)
+        .map_err(|why| format!("it would find no KDC: {why}"))?;
+    let Proof::Keytab(client, path) = proof else { return Ok(()) };
+    OwnKeys::of_process(&client, &path).check_file(&mut Kdc::of(&conf, &client.realm)?)
 }
 
 /// DNS is not asked, because whoever forges its response would choose the server (RFC 4120, 1.3).
@@ -171,11 +172,7 @@ fn seconds_left(ticket: &Credential) -> i64 {
 }
 
 /// Logs in again each time, because no ticket lasts longer than the one that granted it.
-fn fetch(
-    settings: &KerberosSettings,
-    refused: &Mutex<Refusals>,
-    host: &str,
-) -> Fetched<Credential> {
+fn fetch(settings: &KerberosSettings, host: &str) -> Fetched<Credential> {
     let service =
         settings.service_name.as_deref().ok_or("sasl.kerberos.service.name is missing")?;
     let conf = Krb5Conf::load(settings)?;
@@ -183,7 +180,7 @@ fn fetch(
     let home = proof.realm().to_owned();
     let mut kdc = Kdc::of(&conf, &home)?;
     let mut granting = match proof {
-        Proof::Keytab(client, path) => kdc.log_in(&client, &path, refused)?,
+        Proof::Keytab(client, path) => OwnKeys::of_process(&client, &path).log_in(&mut kdc)?,
         Proof::Cached(ticket) => ticket,
     };
     let realm = conf.realm_of(host).unwrap_or(&home);
