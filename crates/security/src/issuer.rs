@@ -1,6 +1,7 @@
 //! Calls to the issuer of OAUTHBEARER tokens: for its keys, and for this node's token.
 
-use crate::names::{BlockingResolver, Fallback};
+use crate::names::{BlockingResolver, Fallback, address_in, check_any_resolves};
+use crate::refreshed::FileCheck;
 use crate::settings::{OauthSettings, TlsSettings};
 use crate::stores::{KeyMaterial, load_keys, load_trust};
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -15,9 +16,29 @@ pub(crate) const HTTP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Larger responses of an endpoint are errors.
 const RESPONSE_MAX_BYTES: u64 = 1 << 20;
 
-/// The document at a URL. It needs DNS, because a failure tells `safe-to-stop` that a new process would get no keys.
+/// Calls use the last known address of an endpoint. So they do not show whether a new process would find it.
+pub(crate) struct NameCheck {
+    /// `host:port`. A file has none.
+    address: Option<String>,
+    check: FileCheck,
+}
+
+impl NameCheck {
+    pub fn of(url: &str) -> NameCheck {
+        let endpoint = url.parse().ok().filter(|_| !url.starts_with("file:"));
+        NameCheck { address: endpoint.and_then(|it| address_in(&it)), check: FileCheck::default() }
+    }
+
+    /// Why the name cannot be resolved. Does not wait: the first call starts to watch it.
+    pub fn failure(&self) -> Option<String> {
+        let check = |it: &[String; 1]| check_any_resolves(it, HTTP_TIMEOUT);
+        self.check.failure("the address of the issuer of tokens", &[self.address.clone()?], check)
+    }
+}
+
+/// The document at a URL.
 pub(crate) fn get(url: &str, settings: &OauthSettings) -> Result<Vec<u8>, String> {
-    call(url, settings, Fallback::None, |agent| agent.get(url).call())
+    call(url, settings, |agent| agent.get(url).call())
 }
 
 /// The client-credentials grant of RFC 6749, section 4.4. Returns the token and its lifetime.
@@ -43,7 +64,7 @@ pub(crate) fn request_token(
         }
         response => response,
     };
-    let response = call(url, settings, Fallback::LastKnown, send)?;
+    let response = call(url, settings, send)?;
     let value: serde_json::Value =
         serde_json::from_slice(&response).map_err(|error| error.to_string())?;
     let token = value.get("access_token").and_then(serde_json::Value::as_str);
@@ -58,14 +79,13 @@ type Response = Result<ureq::http::Response<ureq::Body>, ureq::Error>;
 fn call(
     url: &str,
     settings: &OauthSettings,
-    fallback: Fallback,
     send: impl FnOnce(ureq::Agent) -> Response,
 ) -> Result<Vec<u8>, String> {
     // The URLs come from the configuration, so there are few.
     static FAILURES: Mutex<BTreeMap<String, usize>> = Mutex::new(BTreeMap::new());
     let all = || FAILURES.lock().unwrap_or_else(PoisonError::into_inner);
     let failures = all().get(url).copied().unwrap_or(0);
-    body(send(agent(settings, fallback, failures)?)).inspect_err(|_| {
+    body(send(agent(settings, failures)?)).inspect_err(|_| {
         // Calls that fail together count once, or they could skip the address that works.
         all().insert(url.to_owned(), failures + 1);
     })
@@ -89,18 +109,14 @@ pub(crate) fn check_stores(settings: &TlsSettings) -> Result<(), String> {
 }
 
 /// Reads the stores for each call, so that they can be renewed.
-fn agent(
-    settings: &OauthSettings,
-    fallback: Fallback,
-    failures: usize,
-) -> Result<ureq::Agent, String> {
+fn agent(settings: &OauthSettings, failures: usize) -> Result<ureq::Agent, String> {
     let tls = settings.issuer_tls.as_ref().map(tls_config).transpose();
     let tls = tls.map_err(|error| error.to_string())?.unwrap_or_default();
     // Like Java, it ignores variables such as HTTPS_PROXY, which the library would use even for this machine.
     let config = ureq::Agent::config_builder().timeout_global(Some(HTTP_TIMEOUT)).proxy(None);
     Ok(BlockingResolver::of_process().http_agent(
         config.tls_config(tls).build(),
-        fallback,
+        Fallback::LastKnown,
         failures,
     ))
 }
@@ -151,7 +167,7 @@ mod tests {
     fn proxy_variables_are_ignored() {
         const PROXY: &str = "http://127.0.0.1:1";
         if std::env::var("ALL_PROXY").is_ok_and(|it| it == PROXY) {
-            let agent = agent(&OauthSettings::default(), Fallback::None, 0).unwrap();
+            let agent = agent(&OauthSettings::default(), 0).unwrap();
             return assert!(agent.config().proxy().is_none());
         }
         // Other threads read the environment, so the test runs again in a process of its own.

@@ -1,9 +1,8 @@
 //! The keys that verify OAUTHBEARER tokens, and this node's own token, from files or over HTTP. Separate threads fetch
 //! both, so that no login waits for an endpoint.
 
-use crate::issuer::{self, HTTP_TIMEOUT, request_token};
+use crate::issuer::{self, HTTP_TIMEOUT, NameCheck, request_token};
 use crate::jwt;
-use crate::names::{address_in, check_any_resolves};
 use crate::refreshed::{Fetched, FileCheck, Refreshed};
 use crate::settings::{OauthSettings, TlsSettings};
 use crate::subjects::{SubjectCheck, Subjects};
@@ -75,6 +74,7 @@ fn shown(url: &str) -> String {
 pub struct KeySource {
     url: String,
     keys: Refreshed<KeySet>,
+    name_check: NameCheck,
 }
 
 impl KeySource {
@@ -90,7 +90,7 @@ impl KeySource {
         let keys = Refreshed::start("the keys of OAUTHBEARER", UNKNOWN_KEY_PAUSE, fetch)?;
         // A failure is logged, and the next fetch follows soon.
         let _ = keys.wait(START_PATIENCE);
-        Ok(KeySource { url: shown(url), keys })
+        Ok(KeySource { url: shown(url), keys, name_check: NameCheck::of(url) })
     }
 
     /// The newest keys, without waiting for the endpoint. The error names the endpoint, and says why there are no
@@ -111,6 +111,12 @@ impl KeySource {
         self.keys
             .failure()
             .map(|why| format!("it cannot get the keys of OAUTHBEARER from {url}: {why}"))
+    }
+
+    /// Why a new process would get no keys.
+    pub fn failure_after_restart(&self) -> Option<String> {
+        let unresolved = |why| format!("it would not find the keys of OAUTHBEARER: {why}");
+        self.name_check.failure().map(unresolved).or_else(|| self.failure())
     }
 
     /// No known key has signed a token, so the issuer may have new keys. They are fetched at most once in five seconds, however
@@ -134,9 +140,7 @@ pub struct TokenSource {
     /// The stores for the token endpoint.
     issuer_tls: Option<TlsSettings>,
     store_check: FileCheck,
-    /// The `host:port` of the token endpoint.
-    address: Option<String>,
-    name_check: FileCheck,
+    name_check: NameCheck,
 }
 
 #[derive(Clone)]
@@ -281,9 +285,8 @@ impl TokenSource {
         };
         let token = Refreshed::start("the token of OAUTHBEARER", REJECTED_TOKEN_PAUSE, fetch)?;
         let _ = token.wait(START_PATIENCE);
-        let address = url.parse().ok().filter(|_| !is_file).and_then(|it| address_in(&it));
         let (url, store_check, name_check) =
-            (shown(&url), FileCheck::default(), FileCheck::default());
+            (shown(&url), FileCheck::default(), NameCheck::of(&url));
         Ok(Some(TokenSource {
             url,
             is_file,
@@ -292,7 +295,6 @@ impl TokenSource {
             subjects,
             issuer_tls,
             store_check,
-            address,
             name_check,
         }))
     }
@@ -311,14 +313,8 @@ impl TokenSource {
             .or_else(|| self.rejection())
     }
 
-    /// Renewals use the last known address, so they do not show this.
     fn unresolved_name(&self) -> Option<String> {
-        let check = |it: &[String; 1]| check_any_resolves(it, issuer::HTTP_TIMEOUT);
-        let why = self.name_check.failure(
-            "the address of the token endpoint",
-            &[self.address.clone()?],
-            check,
-        )?;
+        let why = self.name_check.failure()?;
         Some(format!("it would not find the token endpoint: {why}"))
     }
 

@@ -393,3 +393,12 @@ fn endpoint_without_an_address_forbids_a_restart() {
         token.unusable_file().is_some_and(|it| it.contains("issuer.invalid:80 cannot be resolved"))
     });
 }
+
+#[test]
+fn keys_without_an_address_forbid_a_restart() {
+    let url = "http://issuer.invalid/";
+    let keys = KeySource::open(url, &client_settings(url)).unwrap();
+    wait_until("it is noticed", || {
+        keys.failure_after_restart().is_some_and(|it| it.contains("would not find the keys"))
+    });
+}

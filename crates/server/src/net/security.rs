@@ -146,7 +146,7 @@ impl Security {
     pub fn unusable_login(&self) -> Option<String> {
         let of_login = |sasl: &SaslAuth| {
             let of_keytab = sasl.acceptor.as_ref().and_then(Acceptor::failure);
-            of_keytab.or_else(|| sasl.keys.as_ref()?.failure())
+            of_keytab.or_else(|| sasl.keys.as_ref()?.failure_after_restart())
         };
         self.gates
             .values()
