@@ -406,10 +406,11 @@ impl ClientCertVerifier for Clients {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
+        check_size(intermediates)?;
         let verifier = self.trust.verifier_for(leaf);
         let verdict =
             verifier.and_then(|it| it.verify_client_cert(leaf, &searched(intermediates), now));
-        let verified = match verdict.and_then(|it| check_may_sign(leaf).map(|()| it)) {
+        match verdict.and_then(|it| check_may_sign(leaf).map(|()| it)) {
             Err(_) if is_trusted_itself(&self.trust.certificates, leaf, now) => {
                 Ok(ClientCertVerified::assertion())
             }
@@ -418,8 +419,7 @@ impl ClientCertVerifier for Clients {
                 Err(error)
             }
             verdict => verdict,
-        }?;
-        check_size(intermediates).map(|()| verified)
+        }
     }
 
     signatures_as_by_inner!();

@@ -1,3 +1,4 @@
+use quorate_ops::names::printable;
 use std::fmt;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -30,7 +31,7 @@ impl RateLimitedLog {
             );
         }
         if allowed {
-            tracing::warn!("{}", quorate_ops::names::printable(&line.to_string()));
+            tracing::warn!("{}", shown(&line.to_string()));
         }
     }
 
@@ -53,9 +54,23 @@ impl RateLimitedLog {
     }
 }
 
+/// The errors of libraries can repeat all that a client has sent.
+fn shown(line: &str) -> String {
+    const CHARS_MAX: usize = 2000;
+    match line.char_indices().nth(CHARS_MAX) {
+        Some((end, _)) => format!("{}...", printable(&line[..end])),
+        None => printable(line),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn long_line_is_cut() {
+        assert_eq!(shown(&"a".repeat(100_000)).len(), 2003);
+    }
 
     #[test]
     fn a_flood_is_counted_and_told_once() {
