@@ -72,8 +72,7 @@ impl Members {
         // Any client that can register a broker can register unknown host names. So lookups for voters do not wait
         // for those for brokers.
         let voters = look_up_always(peer_names, views, voter_hosts);
-        let brokers =
-            look_up_always(Resolver::new(LOOK_UPS_MAX), published, |it, _| broker_hosts(it));
+        let brokers = look_up_always(Resolver::new(LOOK_UPS_MAX), published, broker_hosts);
         Members { voters, brokers, rights, authorizer }
     }
 
@@ -210,11 +209,18 @@ fn voter_hosts(
     voters.map(|it| (it.key.id, (round, hosts(it)))).collect()
 }
 
-/// A broker that has moved registers again.
-fn broker_hosts(published: &watch::Receiver<PublishedImage>) -> BTreeMap<NodeId, Hosts> {
+/// A broker that has moved registers again. Its DNS record may follow later, so it is also resolved in every sixth round.
+fn broker_hosts(
+    published: &watch::Receiver<PublishedImage>,
+    round: i64,
+) -> BTreeMap<NodeId, Hosts> {
     let image = published.borrow().image.clone();
     let hosts = |it: &Broker| it.listeners.iter().map(|it| it.host.to_string()).collect();
-    image.cluster.brokers().map(|it| (it.id, (it.epoch, hosts(it)))).collect()
+    image
+        .cluster
+        .brokers()
+        .map(|it| (it.id, (it.epoch.saturating_add(round / 6), hosts(it))))
+        .collect()
 }
 
 /// Keeps the addresses of nodes up to date, as long as there is a receiver. While it knows no node, it waits for `source` to change.

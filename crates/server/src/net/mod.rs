@@ -13,6 +13,7 @@ mod dial;
 pub mod envelope;
 pub mod frame;
 mod host_names;
+mod keepalive;
 pub(crate) mod large;
 pub mod logins;
 pub mod members;

@@ -513,6 +513,7 @@ impl Shared {
         let (stream, reached) = dial(addresses).await?;
         self.order.note(name, reached, false);
         stream.set_nodelay(true)?;
+        super::keepalive::keep_alive(&stream)?;
         Ok((stream, reached))
     }
 }
