@@ -150,7 +150,7 @@ impl Health {
             };
             let ids = list(&behind);
             self.problems.push(format!(
-                "Controllers are down or behind: {ids}. {risk}. Start them, or look at their logs"
+                "Controllers are down or behind: {ids}. {risk}. Start those that are down. One that runs may only be slow: look at its log and its disk"
             ));
         }
         for (id, it) in known {

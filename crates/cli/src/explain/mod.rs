@@ -183,10 +183,17 @@ fn explanations(
     question: &Question,
 ) -> Result<Vec<Explanation>, Failure> {
     let topics = &told.chronicle.image().topics;
+    let missing = |what: String| {
+        let damage = told
+            .damage
+            .as_ref()
+            .map(|why| format!(". The log is damaged, and was read only up to there: {why}"));
+        Failure::failed(format!("{what}{}", damage.unwrap_or_default()))
+    };
     let named = |name: &str| {
-        let at = told.end;
-        let why = format!("there is no topic {name} as of {at}");
-        topics.by_name(name).ok_or_else(|| Failure::failed(why))
+        topics
+            .by_name(name)
+            .ok_or_else(|| missing(format!("there is no topic {name} as of {}", told.end)))
     };
     let of = |topic, index| explain(&told.chronicle, config, topic, index);
     match question {
@@ -197,7 +204,7 @@ fn explanations(
         Question::Partition(name, index) => {
             let found = of(named(name)?, *index);
             let why = format!("{name} has no partition {index}");
-            Ok(vec![found.ok_or_else(|| Failure::failed(why))?])
+            Ok(vec![found.ok_or_else(|| missing(why))?])
         }
         Question::Partitions => {
             let mut required = RequiredInSync::new(told.chronicle.image(), config);
@@ -226,6 +233,18 @@ fn explanations(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn missing_topic_in_a_damaged_log_names_the_damage() {
+        let chronicle = quorate_controller::explain::PartitionHistory::new(Scope::Incomplete);
+        let told = LoadedHistory {
+            chronicle,
+            end: Default::default(),
+            damage: Some("bad checksum".into()),
+        };
+        let found = explanations(&told, &Default::default(), &Question::Topic("orders".into()));
+        assert!(found.is_err_and(|it| it.message.contains("bad checksum")));
+    }
 
     #[test]
     fn questions_are_read_or_refused() {

@@ -1,13 +1,14 @@
 //! The state of the log directory's files and file system. It is checked at intervals, on another thread than the
 //! sockets, because a disk may be slow.
 
+use nix::errno::Errno;
+use nix::unistd::{AccessFlags, access};
 use quorate_base::NodeId;
 use quorate_storage::{
-    DiskSpace, FileDisk, META_PROPERTIES, PARTITION_METADATA, QUORUM_STATE, StorageError, VOTE,
-    VoteStore, parse_quorum_state, parse_vote,
+    DiskSpace, FileDisk, LOCK, META_PROPERTIES, PARTITION_METADATA, QUORUM_STATE, StorageError,
+    VOTE, VoteStore, parse_quorum_state, parse_vote,
 };
 use std::fs;
-use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -23,7 +24,7 @@ pub struct DiskStatus {
     pub valid_vote_files: Option<u64>,
     /// Why the next start would refuse the vote files, and how to repair them.
     pub damaged_vote: Option<String>,
-    /// A small file that the next start may not read, and how to repair it.
+    /// A small file that the next start may not open, and how to repair it.
     pub forbidden_file: Option<String>,
 }
 
@@ -48,9 +49,11 @@ impl DiskStatus {
 /// This must not open `.lock`: closing it would release the lock of this process.
 fn forbidden_file(root: &Path, metadata_dir: &Path) -> Option<String> {
     let of_log = [PARTITION_METADATA, QUORUM_STATE].map(|it| metadata_dir.join(it));
-    [META_PROPERTIES, VOTE].map(|it| root.join(it)).into_iter().chain(of_log).find_map(|path| {
-        let error =
-            fs::File::open(&path).err().filter(|it| it.kind() == ErrorKind::PermissionDenied)?;
+    let read = [META_PROPERTIES, VOTE].map(|it| root.join(it)).into_iter().chain(of_log);
+    let mut all =
+        read.map(|it| (it, AccessFlags::R_OK)).chain([(root.join(LOCK), AccessFlags::W_OK)]);
+    all.find_map(|(path, mode)| {
+        let error = access(&path, mode).err().filter(|it| *it == Errno::EACCES)?.desc();
         Some(format!(
             "{} cannot be opened again: {error}. Correct its owner and mode",
             path.display()
@@ -88,6 +91,9 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let look = || DiskStatus::look(NodeId(1), root.path(), root.path()).forbidden_file;
         assert_eq!(look(), None);
+        // Not even root may write it.
+        std::os::unix::fs::symlink("/proc/sys/kernel/ostype", root.path().join(LOCK)).unwrap();
+        assert!(look().is_some_and(|it| it.contains(LOCK)));
         // Not even root may read it.
         std::os::unix::fs::symlink("/proc/sys/vm/drop_caches", root.path().join(META_PROPERTIES))
             .unwrap();

@@ -340,6 +340,17 @@ mod tests {
     }
 
     #[test]
+    fn broker_is_resolved_again_after_a_minute() {
+        let mut image = quorate_metadata::Image::empty();
+        image
+            .apply(&quorate_protocol::records::RegisterBrokerRecord::default().into())
+            .expect("applies");
+        let published = watch::channel(PublishedImage { image, offset: 0, has_caught_up: true }).1;
+        let [first, soon, later] = [0, 1, 6].map(|round| broker_hosts(&published, round));
+        assert!(first == soon && first != later);
+    }
+
+    #[test]
     fn user_gets_no_lane_of_the_clusters_nodes() {
         let open = Members::fixed([(NodeId(2), [VOTER].into())].into());
         let image = quorate_metadata::Image::empty();
