@@ -370,6 +370,10 @@ fn log_without_its_start_is_neither_kept_nor_counted() {
         let found = plan(&request(&golden[..2])).expect("a plan");
         assert_eq!(found.source().directory, golden[1 - broken].root);
         assert_eq!(found.refusals, [Refusal::DataLossNotAccepted { here: 1, needed: 2 }]);
+        // Nothing fills its gap.
+        write_segment(&golden[1 - broken], &log[..1]);
+        let found = plan(&request(&golden[..2])).expect("a plan");
+        assert!(found.refusals.contains(&Refusal::DataLossNotAccepted { here: 1, needed: 2 }));
     }
 }
 

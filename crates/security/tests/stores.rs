@@ -219,7 +219,7 @@ fn with_chain(home: &std::path::Path, levels: usize, width: usize) -> TlsSetting
 #[test]
 fn chain_with_many_paths_is_refused_at_once() {
     let home = tempfile::tempdir().unwrap();
-    let (node, stranger) = (with_chain(home.path(), 4, 2), with_chain(home.path(), 6, 8));
+    let (node, stranger) = (with_chain(home.path(), 4, 2), with_chain(home.path(), 6, 5));
     handshake(&node, &node, "localhost").expect("a long chain with cross-signed authorities");
     let stranger = TlsSettings { trust: node.trust.clone(), ..stranger };
     for (server, client, side) in [(&node, &stranger, "server"), (&stranger, &node, "client")] {

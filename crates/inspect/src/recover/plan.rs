@@ -4,6 +4,7 @@ use super::bump::CounterBumps;
 use super::directories::{check_distinct, check_is_controller, read_all};
 use super::losses::{losses, skipped_files};
 use super::other_logs::{compare, why_outdated};
+use crate::behind_damage::is_interrupted;
 use crate::finding::{Kind, Severity};
 use crate::inspection::Inspection;
 use crate::vote::same_replica;
@@ -249,8 +250,13 @@ pub fn plan(request: &Request) -> Result<Plan, PlanError> {
 
 /// Makes the plan from the inspected directories, without reading files again.
 fn decide(request: &Request, mut candidates: Vec<Candidate>) -> Result<Plan, PlanError> {
-    let rank =
-        |it: &Candidate| (it.inspection.log_end(), it.inspection.log.image.is_some(), it.own_end);
+    let rank = |it: &Candidate| {
+        (
+            it.inspection.log_end(),
+            it.inspection.log.image.is_some(),
+            !is_interrupted(&it.inspection),
+        )
+    };
     candidates.sort_by_key(|it| std::cmp::Reverse(rank(it)));
     let best = &candidates[0].inspection;
     let old_voters = old_voters(best);
