@@ -21,7 +21,7 @@ const LOOK_AGAIN: Duration = Duration::from_secs(5);
 const LOOK_AT_MOST: Duration = Duration::from_secs(1);
 /// How long a voter that was just recovered or restored lets the earlier voters elect a leader.
 const EARLIER_ELECTION: Duration = Duration::from_secs(10);
-/// How long the voter of a new quorum waits for a silent address. If the first name server is dead, a lookup takes five seconds.
+/// How long it waits for a silent address before it leads. If the first name server is dead, a lookup takes five seconds.
 const FIRST_LOOK: Duration = Duration::from_secs(10);
 /// How often the log repeats a warning about the same other quorum.
 const WARN_AGAIN: Duration = Duration::from_secs(60);
@@ -43,6 +43,17 @@ pub(crate) struct LoneVoter {
     warned: Option<(NodeId, Time)>,
 }
 
+impl LoneVoter {
+    /// False if the wait was extended before.
+    fn wait_once_more(&mut self, now: Time) -> bool {
+        let is_first = !std::mem::replace(&mut self.waits_for_election, true);
+        if is_first {
+            self.lead_at = now + EARLIER_ELECTION;
+        }
+        is_first
+    }
+}
+
 impl Raft {
     /// Addresses of other controllers in this node's own configuration.
     pub(crate) fn configured_others(&self) -> Vec<PeerAddress> {
@@ -55,10 +66,9 @@ impl Raft {
     }
 
     pub(crate) fn new_lone_voter(&self, now: Time) -> LoneVoter {
-        let wait_min = if self.has_records_to_lose() { Duration::ZERO } else { FIRST_LOOK };
         LoneVoter {
             open: self.configured_others().into_iter().collect(),
-            lead_at: now + self.config.request_timeout.max(wait_min),
+            lead_at: now + self.config.request_timeout.max(FIRST_LOOK),
             waits_for_election: false,
             later_members: LaterMembers::default(),
             looked_at: now,
@@ -203,7 +213,7 @@ impl Raft {
         call: &Outstanding,
         result: Result<PeerResponse, RpcFailure>,
     ) {
-        if result == Err(RpcFailure::Timeout) && !self.has_records_to_lose() {
+        if result == Err(RpcFailure::Timeout) && self.lone_voter.open.contains(&call.to) {
             self.peers.failed(&call.to, cx.now.time);
             return;
         }
@@ -251,8 +261,7 @@ impl Raft {
         {
             return;
         }
-        if !std::mem::replace(&mut self.lone_voter.waits_for_election, true) {
-            self.lone_voter.lead_at = cx.now.time + EARLIER_ELECTION;
+        if self.lone_voter.wait_once_more(cx.now.time) {
             let why = format!(
                 "the controller at {}:{} still runs in epoch {epoch}, from before this node was recovered or restored. This node \
                  leads in {} s, unless the earlier quorum works by then",
@@ -292,6 +301,11 @@ impl Raft {
         call: &Outstanding,
         result: Result<PeerResponse, RpcFailure>,
     ) {
+        if self.is_about_to_lead_alone() && matches!(result, Err(RpcFailure::Timeout)) {
+            // The leader's name may need a slow lookup of its own.
+            self.lone_voter.open.insert(call.to.clone());
+            self.lone_voter.wait_once_more(cx.now.time);
+        }
         let waits = self.lone_voter.waits_for_election && self.is_about_to_lead_alone();
         if waits {
             // This call has ended the pause before the next one.

@@ -62,7 +62,7 @@ fn lone_voter_leads_if_no_other_quorum_responds() {
     assert_eq!(one.raft.role(), Role::Leader, "at once");
     let (mut one, _) = formatted_alone(&[NodeId(2)]);
     one.until(Role::Leader);
-    assert!(one.ms <= 3000, "the configured controller is silent: it waits for two seconds");
+    assert!(one.ms <= 11_000, "the configured controller is silent: it waits for ten seconds");
 }
 
 /// Any process that reaches the port can send a request. It only triggers a search for another quorum.
@@ -265,25 +265,29 @@ fn empty_voter_does_not_lead_next_to_a_quorum_without_a_leader() {
 }
 
 #[test]
-fn empty_voter_waits_for_a_slow_lookup() {
-    let setup = Setup {
-        dynamic: true,
-        voters: vec![NodeId(1)],
-        bootstrap_servers: vec![("n2".to_owned(), 9093)],
-        log: LogSummary::default(),
-        ..Setup::default()
-    };
-    let (mut one, mut actions) = setup.start();
-    let (start, mut last_call) = (one.ms, 0);
-    while one.ms < 60_000 && one.raft.role() != Role::Leader {
-        actions = match sent_fetch(&actions) {
-            Some((rpc, _)) => {
-                last_call = one.ms - start;
-                one.ms += 2000;
-                one.step(Event::Response { rpc, result: Err(RpcFailure::Timeout) })
-            }
-            None => one.timeout(),
-        };
+fn lone_voter_waits_for_slow_lookups() {
+    // When the configured address and the leader's address begin to respond.
+    for (configured_ms, leader_ms) in [(5000, 0), (5000, 11_000), (5000, 60_000), (60_000, 0)] {
+        let (mut one, mut actions) = formatted_alone(&[NodeId(2)]);
+        let start = one.ms;
+        while !stops(&actions) && one.raft.role() != Role::Leader {
+            assert!(one.ms - start < 22_000, "it waits for ever");
+            let fetch = sent_fetch(&actions).map(|(rpc, _)| (rpc, configured_ms, leads(2, 7)));
+            let describe =
+                sent_describe(&actions).map(|rpc| (rpc, leader_ms, quorum_of(2, 7, 500)));
+            actions = match describe.or(fetch) {
+                Some((rpc, ms, response)) if one.ms - start >= ms => one.respond(rpc, response),
+                Some((rpc, ..)) => {
+                    one.ms += 2000;
+                    one.step(Event::Response { rpc, result: Err(RpcFailure::Timeout) })
+                }
+                None => one.timeout(),
+            };
+        }
+        assert_eq!(
+            stops(&actions),
+            configured_ms.max(leader_ms) < 60_000,
+            "{configured_ms}, {leader_ms}"
+        );
     }
-    assert!(last_call > 5000 && one.ms - start <= 12_000, "{last_call}, {}", one.ms);
 }
