@@ -213,7 +213,7 @@ impl Raft {
         call: &Outstanding,
         result: Result<PeerResponse, RpcFailure>,
     ) {
-        if result == Err(RpcFailure::Timeout) && self.lone_voter.open.contains(&call.to) {
+        if may_work_later(&result) && self.lone_voter.open.contains(&call.to) {
             self.peers.failed(&call.to, cx.now.time);
             return;
         }
@@ -301,8 +301,8 @@ impl Raft {
         call: &Outstanding,
         result: Result<PeerResponse, RpcFailure>,
     ) {
-        if self.is_about_to_lead_alone() && matches!(result, Err(RpcFailure::Timeout)) {
-            // The leader's name may need a slow lookup of its own.
+        if self.is_about_to_lead_alone() && may_work_later(&result) {
+            // The leader's name may need a slow lookup or a ticket of its own.
             self.lone_voter.open.insert(call.to.clone());
             self.lone_voter.wait_once_more(cx.now.time);
         }
@@ -375,4 +375,10 @@ impl Raft {
         other.high_watermark > local
             || other.high_watermark == local && other.leader_id < self.config.node_id.0
     }
+}
+
+/// Whether a controller may run there, although the call has failed. The first logins of a process fail until it has a ticket.
+fn may_work_later(result: &Result<PeerResponse, RpcFailure>) -> bool {
+    use RpcFailure::{Authentication, Disconnected, Timeout};
+    matches!(result, Err(Timeout | Disconnected | Authentication))
 }

@@ -291,3 +291,14 @@ fn lone_voter_waits_for_slow_lookups() {
         );
     }
 }
+
+#[test]
+fn lone_voter_calls_again_after_a_failed_login() {
+    for failure in [RpcFailure::Authentication, RpcFailure::Disconnected] {
+        let (mut one, actions) = formatted_alone(&[NodeId(2)]);
+        let (rpc, _) = sent_fetch(&actions).expect("it asks who leads");
+        one.step(Event::Response { rpc, result: Err(failure) });
+        assert!(sent_fetch(&one.timeout()).is_some());
+        assert_eq!(one.raft.role(), Role::Unattached);
+    }
+}
