@@ -299,3 +299,36 @@ fn key_that_the_kdc_lacks_is_reported_and_replaces_nothing() -> TestResult<()> {
     })?;
     other.finish().and(kdc.finish())
 }
+
+#[test]
+fn early_keytab_works_as_soon_as_the_kdc_has_its_key() -> TestResult<()> {
+    let (kdc, other) = (Kdc::start()?, Kdc::start()?);
+    let change = format!("cpw -pw next-password {SERVICE}");
+    kdc.admin(&format!("modprinc +requires_preauth {SERVICE}"))?;
+    other.admin(&change)?;
+    other.admin(&format!("ktadd -k next -norandkey {SERVICE}"))?;
+    let settings = kdc.settings(SERVICE, "kafka");
+    ticket(&settings)?;
+    std::fs::rename(other.path("next"), kdc.path("kafka")).map_err(fault)?;
+    ticket(&settings)?;
+    kdc.admin(&change)?;
+    // Only the first attempt: the pause after a refusal would end later anyway.
+    TicketSource::open(&settings).and_then(|it| it.wait("localhost")).map_err(fault)?;
+    other.finish().and(kdc.finish())
+}
+
+#[test]
+fn former_key_outlasts_the_kdc() -> TestResult<()> {
+    let (kdc, other) = (Kdc::start()?, Kdc::start()?);
+    let settings = kdc.settings(SERVICE, "kafka");
+    ticket(&settings)?;
+    std::fs::rename(other.path("kafka"), kdc.path("kafka")).map_err(fault)?;
+    let (listener, valid) = (Listener::open(&settings)?, ticket(&settings)?);
+    let conf = format!(
+        "[realms]\n{REALM} = {{\nkdc = 127.0.0.1:1\n}}\n[libdefaults]\ndefault_realm = {REALM}\n"
+    );
+    std::fs::write(kdc.path("krb5.conf"), conf).map_err(fault)?;
+    gets_no_ticket(&settings, "no KDC")?;
+    listener.log_in(&valid)?;
+    other.finish().and(kdc.finish())
+}

@@ -12,7 +12,6 @@ use crate::names::{BlockingResolver, Fallback};
 use picky_krb::constants::error_codes as codes;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::path::Path;
 use std::sync::PoisonError;
 use std::time::{Duration, Instant, SystemTime};
 
@@ -58,26 +57,17 @@ impl Kdc {
         Ok(Kdc { realm: realm.to_owned(), addresses: conf.kdcs(realm)?, names, responded: None })
     }
 
-    /// Gets a ticket-granting ticket with the newest key in a keytab. `path` is for messages.
+    /// Gets a ticket-granting ticket with the newest key in a keytab. `None` if the KDC has another key.
     pub fn log_in(
         &mut self,
         client: &Name,
-        path: &Path,
         LoginKey { keytab, refused }: &LoginKey,
-    ) -> Result<Credential, String> {
+    ) -> Result<Option<Credential>, String> {
         let version = keytab.newest_version();
         let keys: Vec<&Key> = keytab.keys_of(version).collect();
         let types: Vec<u32> = keys.iter().map(|it| it.key_type()).collect();
         let service = Name::ticket_granting(&self.realm, &self.realm);
         let request = Request::new(AS_REQUEST, client, &service, &types)?;
-        let wrong_key = || {
-            format!(
-                "key version {version} of {client} in {} is not the key that the KDC has: the keytab \
-                 is out of date, or was made from a wrong password, or the KDCs have not replicated a new key \
-                 yet; if the key is new, wait for the replication, otherwise export it again",
-                path.display()
-            )
-        };
         let open = |response: &[u8]| {
             let (ticket, content) = request.reply(AS_REPLY, response)?;
             let plain = keytab.decrypt(Usage::AsReply, &content);
@@ -93,7 +83,7 @@ impl Kdc {
                     Some(ticket)
                 })
             };
-            return open(&response)?.or_else(elsewhere).ok_or_else(wrong_key);
+            return Ok(open(&response)?.or_else(elsewhere));
         }
         let key = hinted_key(&response, &keys).unwrap_or(keys[0]);
         let (seconds, micros) = unix_time(SystemTime::now());
@@ -102,7 +92,7 @@ impl Kdc {
         // The threads of all hosts take turns, so that only one of them fails.
         let mut refused = refused.lock().unwrap_or_else(PoisonError::into_inner);
         let response = self.prove(&request.encode(Some(proof)), &mut refused)?;
-        open(&response.ok_or_else(wrong_key)?)?.ok_or_else(wrong_key)
+        response.map_or(Ok(None), |it| open(&it))
     }
 
     /// Sends a request with a proof of the key. `None` if the KDCs refuse the key, or have refused it a short time ago.

@@ -1,14 +1,15 @@
 //! The keys with which this process logs in. A new keytab may be a mistake, so it replaces the former one only if that no longer
 //! works, or if the KDC accepts the new one.
 
-use super::Credential;
 use super::files::Keytab;
 use super::kdc::Kdc;
 use super::name::Name;
 use super::refusals::Refusals;
+use super::{Credential, unix_time};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::SystemTime;
 
 /// One content of a keytab, and what the KDCs have said about it.
 pub(super) struct LoginKey {
@@ -29,8 +30,14 @@ struct State {
     accepted: Option<Arc<LoginKey>>,
     /// The last content of the file that has failed where the former key worked.
     disproved: Option<Arc<LoginKey>>,
-    /// Why the file has failed at the last login, if the former key has worked instead.
-    failure: Option<String>,
+    fallback: Option<Fallback>,
+}
+
+/// The file has failed, and the former key has worked instead.
+struct Fallback {
+    why: String,
+    /// When the ticket of that login expires, in seconds since 1970.
+    ends: i64,
 }
 
 impl OwnKeys {
@@ -46,40 +53,61 @@ impl OwnKeys {
 
     /// Gets a ticket-granting ticket with the file, or else with the key that has worked last. The error is that of the file.
     pub fn log_in(&self, kdc: &mut Kdc) -> Result<Credential, String> {
-        let mut log_in = |key: &LoginKey| kdc.log_in(&self.client, &self.path, key);
         let in_file = self.read();
-        let why = match in_file.clone().and_then(|key| log_in(&key)) {
-            Ok(ticket) => {
-                let mut state = self.state();
-                (state.accepted, state.failure) = (in_file.ok(), None);
-                state.disproved = None;
-                return Ok(ticket);
-            }
+        let why = match in_file.clone().and_then(|key| self.log_in_with_file(kdc, key)) {
+            Ok(ticket) => return Ok(ticket),
             Err(why) => why,
         };
-        let ticket = self.other_than(in_file.as_ref().ok()).and_then(|former| log_in(&former).ok());
+        let former = self.other_than(in_file.as_ref().ok());
+        let Some(Ok(verdict)) = former.map(|it| kdc.log_in(&self.client, &it)) else {
+            return Err(why);
+        };
         let mut state = self.state();
-        state.failure = ticket.is_some().then(|| why.clone());
-        state.disproved = in_file.ok().filter(|_| ticket.is_some()).or(state.disproved.take());
-        ticket.ok_or(why)
+        if let Some(ticket) = verdict {
+            state.fallback = Some(Fallback { why, ends: ticket.ends });
+            state.disproved = in_file.ok().or(state.disproved.take());
+            return Ok(ticket);
+        }
+        state.fallback.take().ok_or(why)?;
+        drop(state);
+        // The KDC has just changed its key, so its earlier refusals of the file mean nothing.
+        let key = in_file?;
+        *key.refused.lock().unwrap_or_else(PoisonError::into_inner) = Refusals::default();
+        self.log_in_with_file(kdc, key)
+    }
+
+    fn log_in_with_file(&self, kdc: &mut Kdc, key: Arc<LoginKey>) -> Result<Credential, String> {
+        let (client, path, version) = (&self.client, &self.path, key.keytab.newest_version());
+        let ticket = kdc.log_in(client, &key)?.ok_or_else(|| {
+            format!(
+                "key version {version} of {client} in {} is not the key that the KDC has: the keytab \
+                 is out of date, or was made from a wrong password, or the KDCs have not replicated a new key \
+                 yet; if the key is new, wait for the replication, otherwise export it again",
+                path.display()
+            )
+        })?;
+        let mut state = self.state();
+        (state.accepted, state.fallback, state.disproved) = (Some(key), None, None);
+        Ok(ticket)
     }
 
     /// Tries a changed file at once, because the next ticket may be hours away.
     pub fn check_file(&self, kdc: &mut Kdc) -> Result<(), String> {
         if self.other_than(Some(&self.read()?)).is_none() {
-            self.state().failure = None;
+            self.state().fallback = None;
             return Ok(());
         }
         self.log_in(kdc)?;
-        let failure = self.state().failure.clone();
+        let failure = self.state().fallback.as_ref().map(|it| it.why.clone());
         failure
             .map_or(Ok(()), |why| Err(format!("{why}. The former key is in use until a restart")))
     }
 
-    /// The former key, if the KDC has just shown that it is the right one. So this never returns a key that was revoked.
+    /// The former key, while the KDC accepts it in place of the file. If the KDC does not respond, as long as its last ticket lasts.
     pub fn valid_former(&self) -> Option<Arc<LoginKey>> {
         let state = self.state();
-        state.accepted.clone().filter(|_| state.failure.is_some())
+        let ends = state.fallback.as_ref()?.ends;
+        state.accepted.clone().filter(|_| unix_time(SystemTime::now()).0 <= ends)
     }
 
     /// Whether the KDC has refused these keys, and then accepted others.
