@@ -47,7 +47,8 @@ pub(crate) fn covering_snapshot(log: &LogState) -> Option<Point> {
 /// Whether other files could give this directory a longer log, or one that can be replayed.
 pub(crate) fn is_interrupted(found: &Inspection) -> bool {
     let log = &found.log;
-    !found.is_clean() && !log.is_replaced && (log.damaged.is_some() || log.image.is_none())
+    // What looks like the torn end of a write may be damage, because the committed mark lags.
+    !log.is_replaced && (log.damaged.is_some() || log.image.is_none())
 }
 
 /// The way to the last batch of `own` that can be reached. It takes as little as possible from `others`.
@@ -161,7 +162,7 @@ pub(crate) fn continue_log(found: &mut Inspection, route: Route) {
     snapshots.sort_by_key(|(id, _)| id.offset);
     let mut findings = Vec::new();
     let new = log::scan(&route.parts, &snapshots, None, found.committed, &mut findings);
-    if (new.end, new.image.is_some()) <= (old.end, old.image.is_some()) {
+    if (new.image.is_some(), new.end) <= (old.image.is_some(), old.end) {
         return;
     }
     found.findings.retain(|it| match it.kind {

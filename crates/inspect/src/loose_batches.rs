@@ -3,7 +3,7 @@
 use crate::files::{BatchReader, Next};
 use bytes::Bytes;
 use quorate_base::{Offset, OffsetAndEpoch};
-use quorate_protocol::batch::Batch;
+use quorate_protocol::batch::{Batch, LENGTH_PREFIX_LEN};
 use quorate_protocol::control::{ControlRecord, control_records};
 use quorate_storage::{find_whole_batch, read_pages};
 use std::fs::File;
@@ -44,13 +44,26 @@ pub(crate) fn of_segment(path: &Path, name: Offset) -> Vec<LooseBatch<'_>> {
             });
         }
         let Ok(file) = File::open(path) else { break };
-        from = search(reader.position + 1..reader.size, |part, at| file.read_exact_at(part, at));
+        let read = |part: &mut [u8], at| file.read_exact_at(part, at);
+        // Users choose bytes of records, and can imitate batches there.
+        from = end_of_broken(path, &file, reader.position)
+            .or_else(|| search(reader.position + 1..reader.size, read));
     }
     let is_confirmed = |i: &usize| {
         let due = i.checked_sub(1).map_or(name, |before| all[before].end.offset);
         all[*i].base == due || all.get(i + 1).is_some_and(|next| next.base == all[*i].end.offset)
     };
     (0..all.len()).filter(is_confirmed).map(|i| all[i].clone()).collect()
+}
+
+/// The end of the batch at this position, if its length leads to a whole batch or to the end of the file.
+fn end_of_broken(path: &Path, file: &File, position: u64) -> Option<u64> {
+    let mut prefix = [0; LENGTH_PREFIX_LEN];
+    file.read_exact_at(&mut prefix, position).ok()?;
+    let end =
+        position + LENGTH_PREFIX_LEN as u64 + u64::from(u32::from_be_bytes(*prefix.last_chunk()?));
+    let mut rest = BatchReader::open_at(path, end).ok()?;
+    (end == rest.size || matches!(rest.next(), Next::Batch(_))).then_some(end)
 }
 
 fn begins_epoch(batch: &Batch) -> bool {

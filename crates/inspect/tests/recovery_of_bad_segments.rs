@@ -2,11 +2,13 @@
 
 use crate::golden::Golden;
 use crate::recovery_of_bad_disks::{LOG, read_log, request, three, write_segment};
-use quorate_base::Prng;
+use quorate_base::{CommittedMark, Prng};
 use quorate_inspect::recover::{Plan, execute, plan};
 use quorate_inspect::{InspectOptions, inspect};
 use quorate_protocol::batch::{Batch, encode_data_batch};
+use quorate_storage::{CommittedStore, FileDisk};
 use std::fs;
+use std::sync::Arc;
 
 /// The offset, length, epoch and magic byte of a batch.
 const UNCHECKED_BYTES: usize = 17;
@@ -133,4 +135,37 @@ fn snapshot_of_another_node_replaces_a_lost_start() {
     let found = plan(&request(&golden)).expect("a plan");
     assert_eq!(kept(&found), kept(&intact));
     assert_eq!(found.source().borrowed_files().len(), 1);
+}
+
+#[test]
+fn damage_after_the_committed_mark_is_filled_too() {
+    let golden = three();
+    let (batches, intact) = (read_log(&golden[0]), plan(&request(&golden[..1])).expect("a plan"));
+    write_segment(&golden[1], &batches[..10]);
+    // With Kafka's indexes, the mark would count as outdated.
+    for extension in ["index", "timeindex"] {
+        let _ = fs::remove_file(golden[0].dir.join(LOG).with_extension(extension));
+    }
+    CommittedStore::new(Arc::new(FileDisk), &golden[0].root)
+        .save(CommittedMark::default())
+        .expect("can be written");
+    let mut bytes = fs::read(golden[0].dir.join(LOG)).expect("readable");
+    bytes[batches[5].position as usize + 30] ^= 1;
+    fs::write(golden[0].dir.join(LOG), bytes).expect("can be written");
+    assert!(inspect(&InspectOptions::of(&golden[0].root)).is_clean());
+    assert_eq!(kept(&plan(&request(&golden[..2])).expect("a plan")), kept(&intact));
+}
+
+#[test]
+fn batch_inside_a_damaged_record_is_no_batch() {
+    let golden = three();
+    let mut batches = read_log(&golden[0]);
+    let last = batches.last_mut().expect("a batch");
+    let base = last.base_offset();
+    let mut outer =
+        encode_data_batch(base, last.header.partition_leader_epoch, 1, &[&last.bytes]).to_vec();
+    outer[30] ^= 1;
+    last.bytes = outer.into();
+    write_segment(&golden[0], &batches);
+    assert_eq!(plan(&request(&golden[..1])).expect("a plan").end.offset, base);
 }
