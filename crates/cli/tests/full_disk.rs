@@ -67,8 +67,13 @@ fn unmounted_volume_leaves_no_clone() {
     }
 }
 
-/// Asserts that the script succeeds, and returns its error output.
 fn run(script: &str) -> String {
+    run_isolated(&[SETUP, script].concat())
+}
+
+/// Runs a script with its own mounts, network and processes. `$0` is the program, and `$1` an empty directory. Asserts that it
+/// succeeds, and returns its error output.
+pub fn run_isolated(script: &str) -> String {
     let mut command = Command::new("timeout");
     command.args([
         "-s",
@@ -82,9 +87,7 @@ fn run(script: &str) -> String {
         "--kill-child",
     ]);
     let home = tempfile::tempdir().unwrap();
-    command
-        .args(["bash", "-c", &[SETUP, script].concat(), env!("CARGO_BIN_EXE_quorate")])
-        .arg(home.path());
+    command.args(["bash", "-c", script, env!("CARGO_BIN_EXE_quorate")]).arg(home.path());
     let ended = command.output().unwrap();
     let log = String::from_utf8_lossy(&ended.stderr).into_owned();
     assert!(ended.status.success(), "{log}");

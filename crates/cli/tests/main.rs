@@ -36,6 +36,7 @@ mod restore_with_brokers;
 mod scram_quorum;
 mod secured;
 mod server;
+mod shared_name;
 mod slow_checks;
 mod static_roll;
 mod steps;

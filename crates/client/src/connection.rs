@@ -64,6 +64,8 @@ pub struct Connection {
     session: Session,
     /// Whether a response other than those about versions and logins was received.
     is_served: bool,
+    /// Other machines with the same name, which were not asked yet.
+    others: Vec<SocketAddr>,
 }
 
 impl Connection {
@@ -82,11 +84,24 @@ impl Connection {
             ClientError::Connect { .. } => 0,
             error => 1 + u8::from(error.is_configuration_error()),
         };
-        first_of_name(
+        let mut connection = first_of_name(
             all,
             move |at| Connection::connect_at(&address, at, options.clone()),
             says_more,
-        )
+        )?;
+        connection.others = crate::other_machines(all, connection.at);
+        Ok(connection)
+    }
+
+    /// Returns a function that connects to the next machine with this name, if one responds. A name may stand for all controllers.
+    pub(crate) fn next_of_name(&self) -> impl FnOnce() -> Option<Connection> + use<> {
+        let next = (!self.others.is_empty())
+            .then(|| (self.address().to_owned(), self.others.clone(), self.options().clone()));
+        move || {
+            next.and_then(|(name, all, options)| {
+                Connection::connect_to_any(&name, &all, options).ok()
+            })
+        }
     }
 
     /// The address to which its name was resolved.
@@ -166,7 +181,7 @@ impl Connection {
             )?,
         };
         let session = Session::new(address, options, ClientSecurity::begin_login, Instant::now())?;
-        Ok(Connection { stream, at, session, is_served: false })
+        Ok(Connection { stream, at, session, is_served: false, others: Vec::new() })
     }
 
     /// Negotiates versions and authenticates.

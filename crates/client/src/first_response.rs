@@ -33,6 +33,13 @@ pub fn first_of_name<T: Send + 'static, E: Send + 'static>(
     })
 }
 
+/// The addresses of a name that may belong to other machines than `reached`. One machine often has both IPv4 and IPv6.
+pub fn other_machines(all: &[SocketAddr], reached: SocketAddr) -> Vec<SocketAddr> {
+    const COUNT_MAX: usize = 16;
+    let others = all.iter().filter(|it| **it != reached && it.is_ipv4() == reached.is_ipv4());
+    others.take(COUNT_MAX).copied().collect()
+}
+
 fn first_of<A: Clone + Send + 'static, T: Send + 'static, E: Send + 'static>(
     addresses: &[A],
     request: impl Fn(&A) -> Result<T, E> + Clone + Send + 'static,

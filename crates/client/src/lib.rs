@@ -41,7 +41,7 @@ pub use brokers::{Brokers, Coordinator, CurrentBroker, Leader, TopicPartition};
 pub use connection::{Connection, Options};
 pub use controllers::controller_addresses;
 pub use error::ClientError;
-pub use first_response::{first_of_name, first_response};
+pub use first_response::{first_of_name, first_response, other_machines};
 pub use identity::identity_request;
 pub use live_image::{LiveImage, Progress};
 pub use live_log::{Comparison, LiveError, LiveLog, LiveOptions, Step};

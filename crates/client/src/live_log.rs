@@ -221,10 +221,15 @@ impl LiveLog {
         // endless loop.
         let mut tried = BTreeSet::new();
         loop {
-            if let Some(connection) = self.connection.take()
-                && let Some(step) = self.fetch(connection, &mut attempts)?
-            {
-                return Ok(step);
+            while let Some(connection) = self.connection.take() {
+                let next = connection.next_of_name();
+                if let Some(step) = self.fetch(connection, &mut attempts)? {
+                    return Ok(step);
+                }
+                if let Some(next) = self.hint.is_none().then(next).flatten() {
+                    (self.connection, self.is_compared, self.claimed_epoch) =
+                        (Some(next), false, 0);
+                }
             }
             let places = self.hint.take().into_iter().chain(self.options.bootstrap.clone());
             let is_new = |it: &String| !tried.contains(&(it.clone(), self.epoch));

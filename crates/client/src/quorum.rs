@@ -196,6 +196,20 @@ impl Quorum {
 
     fn describe_via(&self, address: &str) -> Result<DescribedQuorum, ClientError> {
         let mut admin = self.connect(address)?;
+        loop {
+            let next = admin.connection().next_of_name();
+            match self.describe_over(admin, address) {
+                Err(error) if !self.is_over() => admin = Admin::over(next().ok_or(error)?),
+                outcome => return outcome,
+            }
+        }
+    }
+
+    fn describe_over(
+        &self,
+        mut admin: Admin,
+        address: &str,
+    ) -> Result<DescribedQuorum, ClientError> {
         if !admin.connection().has_metadata() {
             return Err(why_without_metadata(&mut admin));
         }

@@ -441,7 +441,7 @@ impl Server {
             telemetry.clone(),
             security.outgoing.clone(),
         )
-        .in_cluster(&state.identity.cluster_id);
+        .in_cluster(&state.identity.cluster_id, config.node_id);
         let (peer_names, authorizes) = (peers.names(), config.authorizer.is_some());
         let (stats, dir) = (telemetry.audit.clone(), &config.metadata_dir);
         let audit = Audit::start(&config.audit, config.node_id, dir, authorizes, stats)?;

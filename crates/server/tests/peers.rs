@@ -243,7 +243,7 @@ fn connection_outlives_the_request_that_opened_it() {
 #[test]
 fn registration_is_not_sent_to_another_cluster() {
     let (context, mut sender) = (TestEdge::start(limits()), sender());
-    sender.peers = sender.peers.in_cluster("another");
+    sender.peers = sender.peers.in_cluster("another", NodeId(1));
     sender.send(1, context.address, AnyRequest::ControllerRegistration(Default::default()));
     sender.expect_failure(1, RpcFailure::Refused);
 }

@@ -44,7 +44,11 @@ impl AddressOrder {
 
 /// The first connection that is accepted, with its address. The caller sets the timeout.
 pub(super) async fn dial(addresses: Vec<SocketAddr>) -> io::Result<(TcpStream, SocketAddr)> {
-    first_success(addresses, |it| async move { Ok((TcpStream::connect(it).await?, it)) }).await
+    let connect = |it| async move { Ok((TcpStream::connect(it).await?, it)) };
+    let (stream, reached) = first_success(addresses, connect).await?;
+    stream.set_nodelay(true)?;
+    super::keepalive::keep_alive(&stream)?;
+    Ok((stream, reached))
 }
 
 /// Starts the next attempt when one has failed, or has taken [`NEXT_ADDRESS_AFTER`]. Earlier ones continue.

@@ -4,13 +4,17 @@
 //! wait behind a parked fetch. Idle connections are reused. Each new connection resolves the name again, on separate
 //! threads.
 
+mod shared_name;
+#[cfg(test)]
+mod tests;
+
 use super::calls::{Calls, Group};
 use super::dial::{AddressOrder, dial};
 use super::resolver::Resolver;
 use super::voter_calls::empty_vote;
 use crate::driver::queue::CoreQueue;
 use crate::telemetry::{REPORT_AGAIN, Telemetry, since_start};
-use quorate_base::{Incident, Time};
+use quorate_base::{Incident, NodeId, Time};
 use quorate_client::{
     Admin, AsyncConnection, ClientError, Connection, Options, Traffic, identity_request,
 };
@@ -73,7 +77,7 @@ struct Shared {
     closing: Failing,
     /// Limits the threads that look for that reason.
     diagnoses: Arc<Semaphore>,
-    cluster_id: OnceLock<String>,
+    own_ids: OnceLock<(String, NodeId)>,
     /// The advertised addresses of leaders at which another node responds, and when to report that next.
     wrong_leaders: Failing,
 }
@@ -108,6 +112,7 @@ impl Failing {
 /// An open connection to another controller.
 struct Peer {
     connection: AsyncConnection,
+    reached: SocketAddr,
     /// The traffic that the metrics already include.
     counted: Traffic,
     open: OpenConnection,
@@ -234,15 +239,15 @@ impl Peers {
             failed_logins: Failing::default(),
             closing: Failing::default(),
             diagnoses: Arc::new(Semaphore::new(DIAGNOSES_MAX)),
-            cluster_id: OnceLock::new(),
+            own_ids: OnceLock::new(),
             wrong_leaders: Failing::default(),
         };
         Peers { shared: Arc::new(shared) }
     }
 
-    /// Sends this controller's registration only to nodes of this cluster.
-    pub fn in_cluster(self, cluster_id: &str) -> Peers {
-        self.shared.cluster_id.get_or_init(|| cluster_id.to_owned());
+    /// Sends this controller's registration only to nodes of this cluster, and looks for leaders other than `node`.
+    pub fn in_cluster(self, cluster_id: &str, node: NodeId) -> Peers {
+        self.shared.own_ids.get_or_init(|| (cluster_id.to_owned(), node));
         self
     }
 
@@ -379,6 +384,7 @@ impl Shared {
         {
             check_permission(&mut peer, cluster_id, timeout).await?;
         }
+        let (mut peer, response) = self.best_of_name(to, request, (peer, response)).await?;
         peer.count_traffic();
         self.give_back(to, peer);
         if is_denied(&response) {
@@ -401,7 +407,7 @@ impl Shared {
         to: &PeerAddress,
         timeout: Duration,
     ) -> Result<(), Failed> {
-        let (Some(cluster_id), Some(node)) = (self.cluster_id.get(), to.node) else {
+        let (Some((cluster_id, _)), Some(node)) = (self.own_ids.get(), to.node) else {
             return Ok(());
         };
         let request = identity_request(cluster_id, node).into();
@@ -491,18 +497,27 @@ impl Shared {
             Ok(Err(source)) => return Err(ClientError::Connect { address, source }.into()),
             Err(late) => return Err(Failed::new(RpcFailure::Timeout, late)),
         };
+        self.log_in(stream, reached, &address).await
+    }
+
+    async fn log_in(
+        &self,
+        stream: TcpStream,
+        reached: SocketAddr,
+        address: &str,
+    ) -> Result<Peer, Failed> {
         let open = OpenConnection::new(self.telemetry.clone());
-        let opened = AsyncConnection::open(stream, &address, self.options.clone()).await;
+        let opened = AsyncConnection::open(stream, address, self.options.clone()).await;
         // A crowded listener closes TLS handshakes too, so that does not show that the process has ended.
         let connection = opened.map_err(Failed::from).map_err(|it| Failed {
             peer_down: it.peer_down && self.options.security.tls.is_none(),
             ..it
         })?;
-        self.order.note(&address, reached, true);
-        if self.failed_logins.was_last(&address) {
+        self.order.note(address, reached, true);
+        if self.failed_logins.was_last(address) {
             self.telemetry.incidents.end(Incident::LoginRefused);
         }
-        Ok(Peer { connection, counted: Traffic::default(), open })
+        Ok(Peer { connection, reached, counted: Traffic::default(), open })
     }
 
     /// Tries each current address of the host name.
@@ -512,8 +527,6 @@ impl Shared {
         self.order.sort(name, &mut addresses);
         let (stream, reached) = dial(addresses).await?;
         self.order.note(name, reached, false);
-        stream.set_nodelay(true)?;
-        super::keepalive::keep_alive(&stream)?;
         Ok((stream, reached))
     }
 }
@@ -560,28 +573,4 @@ fn is_denied(response: &AnyResponse) -> bool {
         _ => return false,
     };
     code == ErrorCode::ClusterAuthorizationFailed.code()
-}
-
-/// Each address that is due gets a thread and a connection, and requests can name any number of addresses.
-#[cfg(test)]
-#[test]
-fn failures_of_few_addresses_are_remembered() {
-    let failing = Failing::default();
-    let due_at = |now| (0..1_000).filter(|it| failing.is_due(it.to_string(), now)).count();
-    assert_eq!([Time::ZERO, Time::ZERO + LOGIN_GRACE].map(due_at), [0, FAILING_MAX]);
-
-    // A failed probe is not remembered at all, so no thread looks for its reason.
-    let runtime = tokio::runtime::Runtime::new().unwrap();
-    let (queue, inbox) = crate::driver::queue::core_queue();
-    let telemetry = Telemetry::new(crate::driver::clock::Clock::start());
-    let (handle, timeout) = (runtime.handle().clone(), Duration::from_secs(60));
-    let security = ClientSecurity::plaintext();
-    let peers = Peers::new(handle, queue, "quorate-1".to_owned(), timeout, telemetry, security);
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let port = listener.local_addr().unwrap().port();
-    let to = PeerAddress { node: None, host: "127.0.0.1".to_owned(), port };
-    peers.send(1, to, AnyRequest::ApiVersions(Default::default()), timeout);
-    drop(listener.accept());
-    assert!(inbox.wait(Some(Instant::now() + timeout)).is_some(), "the probe ends");
-    assert!(peers.shared.closing.0.lock().unwrap().is_empty());
 }
