@@ -73,7 +73,7 @@ impl FileCheck<'_> {
             // Other errors do not mean that a file is lost. For example, there may be too many open files.
             Err(error) => {
                 as_damage(&error).map_or(Ok(()), Err)?;
-                if let Some(why) = log.find_foreign_file() {
+                if let Some(why) = as_obstacle(&error).or_else(|| log.find_foreign_file()) {
                     self.telemetry.missing_file.send_replace(Some(why));
                 }
                 tracing::debug!("the files of the metadata log could not be checked: {error}")
@@ -82,6 +82,13 @@ impl FileCheck<'_> {
         self.due = Instant::now() + interval;
         Ok(())
     }
+}
+
+/// With a bad inode, an open file may still work. The next start could not open it.
+fn as_obstacle(error: &StorageError) -> Option<String> {
+    error
+        .is_bad_sector()
+        .then(|| format!("{error}. The next start needs this file. Check the disk"))
 }
 
 /// The damage that a failed read shows, if the next start would fail there too.
@@ -114,4 +121,14 @@ fn only_a_read_that_the_disk_fails_is_damage() {
     };
     assert!(shows_damage("read", nix::libc::EIO));
     assert!(!shows_damage("read", nix::libc::ENOMEM) && !shows_damage("open", nix::libc::EMFILE));
+}
+
+#[cfg(test)]
+#[test]
+fn bad_inode_forbids_a_restart() {
+    let is_obstacle = |code| {
+        let source = std::io::Error::from_raw_os_error(code);
+        as_obstacle(&StorageError::Io { doing: "look at", path: "a.log".into(), source }).is_some()
+    };
+    assert!(is_obstacle(nix::libc::EIO) && !is_obstacle(nix::libc::ENOMEM));
 }
