@@ -33,6 +33,11 @@ impl AsFollower<'_> {
         let former = self.called_address_mut().replace(to.clone());
         let Some(former) = former.filter(|it| it.node == to.node) else { return };
         self.peers_mut().forget_calls_to(&former);
+        self.forget_comparison(cx);
+    }
+
+    /// Another process may respond for the leader now. It has to show its log first.
+    pub(crate) fn forget_comparison(&mut self, cx: &mut Cx) {
         *self.compared_mut() = None;
         let end = self.log.end().offset;
         let Some(state) = self.state_mut() else { return };

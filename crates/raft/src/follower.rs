@@ -380,6 +380,10 @@ impl AsFollower<'_> {
         let leader = state.leader;
         self.leader_leads(call.sent);
         let epoch = self.epoch;
+        if self.passes_mut().lacks_echo(&partition.unknown_tags) {
+            // The leader's name may lead to another quorum now, without a failed call in between.
+            return self.forget_comparison(cx);
+        }
         self.passes_mut().note_recognized(leader, epoch, &partition.unknown_tags);
         self.note_needed_pass(cx, &partition.unknown_tags);
         match self.apply_fetch_response(cx, partition) {

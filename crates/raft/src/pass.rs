@@ -14,6 +14,7 @@ use crate::raft::Cx;
 use bytes::Bytes;
 use quorate_base::{Epoch, NodeId, ReplicaKey};
 use quorate_protocol::UnknownTags;
+use quorate_protocol::messages::FetchRequest;
 use quorate_protocol::own_tags::PASS;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
@@ -50,6 +51,8 @@ pub(crate) struct Passes {
     count: u64,
     issued: BTreeMap<NodeId, IssuedPass>,
     received: Option<ReceivedPass>,
+    /// The last fetch has shown a pass that the leader had recognized before.
+    awaits_echo: bool,
 }
 
 impl Pass {
@@ -84,7 +87,7 @@ fn has_pass(tags: &UnknownTags) -> bool {
 
 impl Passes {
     pub fn new(secret: u64) -> Passes {
-        Passes { secret, count: 0, issued: BTreeMap::new(), received: None }
+        Passes { secret, count: 0, issued: BTreeMap::new(), received: None, awaits_echo: false }
     }
 
     /// A new term begins: its voters get new passes.
@@ -184,6 +187,26 @@ impl Passes {
     pub fn show(&self, leader: Option<NodeId>, epoch: Epoch) -> UnknownTags {
         let received = self.received.filter(|it| (Some(it.leader), it.epoch) == (leader, epoch));
         received.map(|it| it.pass.as_tag()).unwrap_or_default()
+    }
+
+    /// This replica sends a fetch.
+    pub fn note_shown(&mut self, request: &FetchRequest) {
+        let mut shown = request
+            .topics
+            .iter()
+            .flat_map(|it| &it.partitions)
+            .filter_map(|it| Pass::read(&it.unknown_tags));
+        self.awaits_echo =
+            shown.any(|pass| self.received.is_some_and(|it| it.is_recognized && it.pass == pass));
+    }
+
+    /// Whether the response to that fetch no longer knows the pass. True only once, until the pass is recognized again.
+    pub fn lacks_echo(&mut self, response: &UnknownTags) -> bool {
+        let lacks = std::mem::take(&mut self.awaits_echo) && Pass::read(response).is_none();
+        if let Some(received) = self.received.as_mut().filter(|_| lacks) {
+            received.is_recognized = false;
+        }
+        lacks
     }
 
     /// The leader has responded to a fetch. While that was on its way, another process may have sent another pass, so the

@@ -265,6 +265,9 @@ impl Raft {
             }
             _ => self.config.request_timeout,
         };
+        if let (Purpose::Fetch, PeerRequest::Fetch(fetch)) = (purpose, &request) {
+            self.passes.note_shown(fetch);
+        }
         let rpc = self.peers.start(to.clone(), purpose, cx.now.time, timeout);
         cx.push(Action::Send { rpc, to, request, timeout });
     }

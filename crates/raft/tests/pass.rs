@@ -286,3 +286,17 @@ fn one_pass_does_not_reveal_the_next() {
     assert_ne!(pass_of(2), pass_of(3));
     assert_ne!(pass_of(3), continued(&pass_of(2)));
 }
+
+#[test]
+fn leader_that_forgets_the_pass_is_compared_again() {
+    let mut voter = replica(epoch(4));
+    let (rpc, _) = voter.follow(2, 5);
+    let mut unknown_tags = UnknownTags::default();
+    unknown_tags.insert(quorate_protocol::own_tags::PASS, vec![7; 16].into());
+    let recognized = fetch_response::PartitionData { unknown_tags, ..from(NodeId(2), 5) };
+    let (rpc, _) = sent_fetch(&voter.respond_to_fetch(rpc, recognized)).expect("it fetches");
+    let end = voter.raft.log_end();
+    let actions = voter.respond_to_fetch(rpc, showing(2, 5, batch(end.offset, 5, 1, b"theirs")));
+    assert_eq!(voter.raft.log_end(), end);
+    assert!(sent_describe(&actions).is_some(), "{actions:?}");
+}
