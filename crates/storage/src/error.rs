@@ -282,6 +282,24 @@ pub fn is_disk_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
+/// Linux reports a corrupt inode or a wrong checksum of the file system with codes of their own.
+fn is_disk_error(error: &io::Error) -> bool {
+    const EIO: i32 = 5;
+    const EBADMSG: i32 = 74;
+    const EUCLEAN: i32 = 117;
+    matches!(error.raw_os_error(), Some(EIO | EBADMSG | EUCLEAN))
+}
+
+/// Why the next start would fail on this file, and what to do. `None` for an error that may pass, such as too many open files.
+pub fn why_unusable(path: &Path, error: &io::Error) -> Option<String> {
+    let remedy = match error.kind() {
+        io::ErrorKind::PermissionDenied => "Correct its owner and mode",
+        _ if is_disk_error(error) => "Check the disk",
+        _ => return None,
+    };
+    Some(format!("{} cannot be opened again: {error}. {remedy}", path.display()))
+}
+
 impl StorageError {
     /// See [`is_disk_full`].
     pub fn is_disk_full(&self) -> bool {
@@ -290,8 +308,7 @@ impl StorageError {
 
     /// Whether the disk has reported an error, as for a bad sector. Nothing is lost if only a permission or memory is missing.
     pub fn is_bad_sector(&self) -> bool {
-        const EIO: i32 = 5;
-        matches!(self, StorageError::Io { source, .. } if source.raw_os_error() == Some(EIO))
+        matches!(self, StorageError::Io { source, .. } if is_disk_error(source))
     }
 
     /// The exit code of a process that stops because of this error: 1 for a failed operation, 2 for wrong usage or

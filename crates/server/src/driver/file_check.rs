@@ -86,9 +86,8 @@ impl FileCheck<'_> {
 
 /// With a bad inode, an open file may still work. The next start could not open it.
 fn as_obstacle(error: &StorageError) -> Option<String> {
-    error
-        .is_bad_sector()
-        .then(|| format!("{error}. The next start needs this file. Check the disk"))
+    let StorageError::Io { path, source, .. } = error else { return None };
+    quorate_storage::why_unusable(path, source)
 }
 
 /// The damage that a failed read shows, if the next start would fail there too.

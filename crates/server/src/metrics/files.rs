@@ -1,12 +1,11 @@
 //! The state of the log directory's files and file system. It is checked at intervals, on another thread than the
 //! sockets, because a disk may be slow.
 
-use nix::errno::Errno;
 use nix::unistd::{AccessFlags, access};
 use quorate_base::NodeId;
 use quorate_storage::{
-    DiskSpace, FileDisk, LOCK, META_PROPERTIES, PARTITION_METADATA, QUORUM_STATE, StorageError,
-    VOTE, VoteStore, parse_quorum_state, parse_vote,
+    COMMITTED, DiskSpace, FileDisk, LOCK, META_PROPERTIES, PARTITION_METADATA, QUORUM_STATE,
+    StorageError, VOTE, VoteStore, parse_quorum_state, parse_vote, why_unusable,
 };
 use std::fs;
 use std::path::Path;
@@ -49,16 +48,11 @@ impl DiskStatus {
 /// This must not open `.lock`: closing it would release the lock of this process.
 fn forbidden_file(root: &Path, metadata_dir: &Path) -> Option<String> {
     let of_log = [PARTITION_METADATA, QUORUM_STATE].map(|it| metadata_dir.join(it));
-    let read = [META_PROPERTIES, VOTE].map(|it| root.join(it)).into_iter().chain(of_log);
-    let mut all =
-        read.map(|it| (it, AccessFlags::R_OK)).chain([(root.join(LOCK), AccessFlags::W_OK)]);
-    all.find_map(|(path, mode)| {
-        let error = access(&path, mode).err().filter(|it| *it == Errno::EACCES)?.desc();
-        Some(format!(
-            "{} cannot be opened again: {error}. Correct its owner and mode",
-            path.display()
-        ))
-    })
+    let mut read =
+        [META_PROPERTIES, VOTE, COMMITTED].map(|it| root.join(it)).into_iter().chain(of_log);
+    let lock = root.join(LOCK);
+    read.find_map(|path| why_unusable(&path, &fs::read(&path).err()?))
+        .or_else(|| why_unusable(&lock, &access(&lock, AccessFlags::W_OK).err()?.into()))
 }
 
 fn valid_vote_files(root: &Path, metadata_dir: &Path) -> Option<u64> {
@@ -94,6 +88,9 @@ mod tests {
         // Not even root may write it.
         std::os::unix::fs::symlink("/proc/sys/kernel/ostype", root.path().join(LOCK)).unwrap();
         assert!(look().is_some_and(|it| it.contains(LOCK)));
+        // Its first page fails like a bad sector.
+        std::os::unix::fs::symlink("/proc/self/mem", root.path().join(COMMITTED)).unwrap();
+        assert!(look().is_some_and(|it| it.contains(COMMITTED)));
         // Not even root may read it.
         std::os::unix::fs::symlink("/proc/sys/vm/drop_caches", root.path().join(META_PROPERTIES))
             .unwrap();

@@ -1,18 +1,17 @@
 //! Notices files that another program has changed or added while a node runs. The running node does not use them.
 
 use super::{LogWriter, check_nothing_saved, read_lock};
-use crate::error::StorageError;
+use crate::error::{StorageError, why_unusable};
 use crate::meta_properties::MetaProperties;
 use crate::own_snapshots::Origin;
 use crate::recovery::{check_partition_metadata, segments_in};
 use crate::segment::file_name;
 use quorate_base::OffsetAndEpoch;
-use std::io::ErrorKind;
 use std::path::Path;
 
 impl LogWriter {
     /// Why the next start would fail, or would not be that of the same voter, although no file is missing. Changes nothing. A file
-    /// that cannot be read now is a reason only if the permission is missing.
+    /// that cannot be read now is a reason only if the permission is missing, or the disk fails.
     pub fn find_foreign_file(&self) -> Option<String> {
         let bad_file = |error| {
             matches!(error, StorageError::BadFile { .. } | StorageError::DamagedProperties { .. })
@@ -34,7 +33,7 @@ impl LogWriter {
         matches!(error, StorageError::SavedFiles { .. }).then(|| error.to_string())
     }
 
-    /// An open file stays usable when its owner or mode changes.
+    /// An open file stays usable when its owner or mode changes, or its inode goes bad.
     fn forbidden_file(&self) -> Option<String> {
         let snapshots = self.snapshots();
         let snapshot = snapshots.newest().ok()?.map(|id| snapshots.path(id));
@@ -42,13 +41,7 @@ impl LogWriter {
             Vec::from_iter(read_lock(&self.shared).segments.iter().map(|it| it.path.clone()));
         let snapshot = snapshot.iter().map(|it| (it, self.disk.open_read(it)));
         let segments = segments.iter().map(|it| (it, self.disk.open_write(it)));
-        snapshot.chain(segments).find_map(|(path, opened)| {
-            let error = opened.err().filter(|it| it.kind() == ErrorKind::PermissionDenied)?;
-            Some(format!(
-                "{} cannot be opened again: {error}. Correct its owner and mode",
-                path.display()
-            ))
-        })
+        snapshot.chain(segments).find_map(|(path, opened)| why_unusable(path, &opened.err()?))
     }
 
     fn changed_identity(&self) -> Result<Option<String>, StorageError> {
