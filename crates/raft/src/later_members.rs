@@ -136,11 +136,7 @@ impl Raft {
             return;
         }
         later.ask_at = now + ASK_AT_MOST;
-        for to in self.configured_others() {
-            if self.peers.is_ready(&to, now) {
-                self.request_other_leader(cx, to);
-            }
-        }
+        self.ask_configured_others(cx);
     }
 
     /// Whether a later member may have called recently, in which case controllers without a leader are asked for their voters

@@ -36,6 +36,8 @@ pub(crate) struct LoneVoter {
     /// Whether `lead_at` includes [`EARLIER_ELECTION`].
     waits_for_election: bool,
     pub later_members: LaterMembers,
+    /// When it asks all addresses again, if it still waits.
+    ask_all_at: Time,
     looked_at: Time,
     look_at: Time,
     /// Index of the next address to call.
@@ -71,6 +73,7 @@ impl Raft {
             lead_at: now + self.config.request_timeout.max(FIRST_LOOK),
             waits_for_election: false,
             later_members: LaterMembers::default(),
+            ask_all_at: now + LOOK_AT_MOST,
             looked_at: now,
             look_at: now + LOOK_AGAIN,
             turn: 0,
@@ -80,6 +83,24 @@ impl Raft {
 
     /// Whether the only voter may lead: the other configured controllers have responded, or had enough time to respond.
     pub(crate) fn lone_voter_may_lead(&mut self, cx: &mut Cx) -> bool {
+        let may_lead = self.has_looked_enough(cx);
+        if !may_lead && cx.now.time >= self.lone_voter.ask_all_at {
+            // A controller that has refused the call may have started since.
+            self.lone_voter.ask_all_at = cx.now.time + LOOK_AT_MOST;
+            self.ask_configured_others(cx);
+        }
+        may_lead
+    }
+
+    pub(crate) fn ask_configured_others(&mut self, cx: &mut Cx) {
+        for to in self.configured_others() {
+            if self.peers.is_ready(&to, cx.now.time) {
+                self.request_other_leader(cx, to);
+            }
+        }
+    }
+
+    fn has_looked_enough(&mut self, cx: &mut Cx) -> bool {
         if cx.now.time < self.lone_voter.later_members.outdated_until {
             return false;
         }
@@ -101,7 +122,7 @@ impl Raft {
         looks.iter().any(|purpose| self.peers.outstanding(*purpose).is_some())
     }
 
-    pub(crate) fn request_other_leader(&mut self, cx: &mut Cx, to: PeerAddress) {
+    fn request_other_leader(&mut self, cx: &mut Cx, to: PeerAddress) {
         let request = self.fetch_request_at(OffsetAndEpoch::default(), Duration::ZERO, false);
         self.send(cx, to, Purpose::FindOtherLeader, request);
     }
@@ -135,7 +156,10 @@ impl Raft {
             }
             RoleState::Unattached(_) if self.can_start_election() => {
                 let at = self.lone_voter.lead_at.max(self.lone_voter.later_members.outdated_until);
-                Some((at, "lead without the response of other controllers"))
+                Some((
+                    at.min(self.lone_voter.ask_all_at),
+                    "ask the other controllers again, or lead without them",
+                ))
             }
             _ => None,
         }
@@ -231,24 +255,23 @@ impl Raft {
         // If this node's lost disk was the leader, the others still name it.
         self.wait_for_earlier_voters(cx, &call.to, partition.current_leader.leader_epoch);
         self.wait_for_existing_quorum(cx, &call.to, partition.current_leader.leader_epoch);
-        if leader == self.config.node_id.0 {
-            return;
-        }
-        if leader < 0 {
-            // Before it leads, a node with a history asks whether that is an old copy.
-            let may_be_old = self.is_about_to_lead_alone() && self.mark.alone_since.is_some();
-            if may_be_old || self.may_have_later_members(cx.now.time) {
-                self.send(cx, call.to.clone(), Purpose::DescribeOtherLeader, describe_request());
-            }
-            return;
-        }
         let endpoint = response.node_endpoints.iter().find(|e| e.node_id == leader);
         let to = match endpoint.map(|e| (e.host.to_string(), u16::try_from(e.port))) {
-            Some((host, Ok(port))) => PeerAddress { node: Some(NodeId(leader)), host, port },
+            _ if leader < 0 || leader == self.config.node_id.0 => None,
+            Some((host, Ok(port))) => Some(PeerAddress { node: Some(NodeId(leader)), host, port }),
             // Before version 17 a response contains no addresses. The leader itself may have responded.
-            _ => call.to.clone(),
+            _ => Some(call.to.clone()),
         };
-        self.send(cx, to, Purpose::DescribeOtherLeader, describe_request());
+        // Before it leads, a node with a history asks whether that is an old copy. A voter without a majority still names its last
+        // leader, so it is asked itself too.
+        let may_be_old = self.is_about_to_lead_alone() && self.mark.alone_since.is_some();
+        let is_asked =
+            to.as_ref().is_some_and(|it| (&it.host, it.port) == (&call.to.host, call.to.port));
+        let needs_voters = may_be_old || self.may_have_later_members(cx.now.time);
+        let witness = (needs_voters && !is_asked).then(|| call.to.clone());
+        for to in to.into_iter().chain(witness) {
+            self.send(cx, to, Purpose::DescribeOtherLeader, describe_request());
+        }
     }
 
     /// A controller has responded from `epoch`. If this log was just recovered or restored by mistake, the earlier voters may

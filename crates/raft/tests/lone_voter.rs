@@ -302,3 +302,16 @@ fn lone_voter_calls_again_after_a_failed_login() {
         assert_eq!(one.raft.role(), Role::Unattached);
     }
 }
+
+#[test]
+fn waiting_voter_asks_again_where_it_was_refused() {
+    let (mut one, actions) = formatted_alone(&[2, 3].map(NodeId));
+    let to_two =
+        |actions: &[Action]| calls(actions).into_iter().find(|it| it.1 == "n2").map(|it| it.0);
+    one.step(Event::Response {
+        rpc: to_two(&actions).expect("a call"),
+        result: Err(RpcFailure::Refused),
+    });
+    assert!(to_two(&one.timeout()).is_some());
+    assert_eq!(one.raft.role(), Role::Unattached);
+}

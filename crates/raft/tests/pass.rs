@@ -289,8 +289,16 @@ fn one_pass_does_not_reveal_the_next() {
 
 #[test]
 fn leader_that_forgets_the_pass_is_compared_again() {
-    let mut voter = replica(epoch(4));
+    let setup = Setup {
+        dynamic: true,
+        state: Some(epoch(4)),
+        last_batches: vec![id_of(&last_batch())],
+        ..Setup::default()
+    };
+    let (mut voter, _) = setup.start();
     let (rpc, _) = voter.follow(2, 5);
+    let (rpc, _) =
+        sent_fetch(&voter.respond_to_fetch(rpc, showing(2, 5, last_batch()))).expect("it fetches");
     let mut unknown_tags = UnknownTags::default();
     unknown_tags.insert(quorate_protocol::own_tags::PASS, vec![7; 16].into());
     let recognized = fetch_response::PartitionData { unknown_tags, ..from(NodeId(2), 5) };
@@ -298,5 +306,6 @@ fn leader_that_forgets_the_pass_is_compared_again() {
     let end = voter.raft.log_end();
     let actions = voter.respond_to_fetch(rpc, showing(2, 5, batch(end.offset, 5, 1, b"theirs")));
     assert_eq!(voter.raft.log_end(), end);
-    assert!(sent_describe(&actions).is_some(), "{actions:?}");
+    let (_, request) = sent_fetch(&actions).expect("it compares");
+    assert!(request.topics[0].partitions[0].fetch_offset < end.offset);
 }
