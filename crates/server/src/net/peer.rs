@@ -494,6 +494,9 @@ impl Shared {
         let dialling = tokio::time::timeout(self.options.connect_timeout, self.dial(to, &address));
         let (stream, reached) = match dialling.await {
             Ok(Ok(connected)) => connected,
+            Ok(Err(source)) if to.node.is_none() => {
+                return Err(shared_name::not_connected(address, source));
+            }
             Ok(Err(source)) => return Err(ClientError::Connect { address, source }.into()),
             Err(late) => return Err(Failed::new(RpcFailure::Timeout, late)),
         };

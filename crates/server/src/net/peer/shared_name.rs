@@ -3,10 +3,12 @@
 
 use super::{Failed, Peer, Shared, dial};
 use quorate_base::Epoch;
-use quorate_client::{ClientError, other_machines};
+use quorate_client::{ClientError, identity_request, other_machines};
 use quorate_config::address::HostPort;
 use quorate_node::{PeerAddress, RpcFailure};
 use quorate_protocol::{AnyRequest, AnyResponse};
+use quorate_security::names::is_name_server_failure;
+use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,48 +19,54 @@ const PATIENCE: Duration = Duration::from_millis(1500);
 
 type Answer = (Peer, AnyResponse);
 
+/// How much a response says about another leader. The most important field is first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Knowledge {
+    names_other_leader: bool,
+    is_of_other_node: bool,
+    epoch: Epoch,
+}
+
 impl Shared {
     /// If a bootstrap server knows no other leader, sends the fetch to the other addresses of its name too. Returns the response that
-    /// knows most. Fails if none of them responds, and one may only be slow.
+    /// knows most. Fails if only this node responds, and another one may only be slow.
     pub(super) async fn best_of_name(
         self: &Arc<Self>,
         to: &PeerAddress,
         request: &AnyRequest,
-        mut best: Answer,
+        first: Answer,
     ) -> Result<Answer, Failed> {
-        if to.node.is_some() || !matches!(request, AnyRequest::Fetch(_)) || self.knowledge(&best).0
+        if to.node.is_some()
+            || !matches!(request, AnyRequest::Fetch(_))
+            || self.read(&first.1).names_other_leader
         {
-            return Ok(best);
+            return Ok(first);
         }
         let all = self.names.clone().within(PATIENCE).addresses(&to.host, to.port).await;
-        let mut calls = JoinSet::new();
-        for at in other_machines(&all.unwrap_or_default(), best.0.reached) {
-            let name = HostPort { host: &to.host, port: to.port }.to_string();
+        let (name, mut calls) =
+            (HostPort { host: &to.host, port: to.port }.to_string(), JoinSet::new());
+        for at in other_machines(&all.unwrap_or_default(), first.0.reached) {
             calls.spawn(tokio::time::timeout(
                 PATIENCE,
-                self.clone().ask_at(name, at, request.clone()),
+                self.clone().ask_at(name.clone(), at, request.clone()),
             ));
         }
-        let (mut has_second, mut doubt) = (false, None);
-        while !self.knowledge(&best).0
+        if calls.is_empty() {
+            return Ok(first);
+        }
+        let ((mut known, mut best), mut doubt) = (self.rate(first).await?, None);
+        while !known.names_other_leader
             && let Some(Ok(ended)) = calls.join_next().await
         {
             match ended.unwrap_or_else(|late| Err(Failed::new(RpcFailure::Timeout, late))) {
-                Ok(other) => {
-                    has_second = true;
-                    best = std::cmp::max_by_key(other, best, |it| self.knowledge(it));
-                }
-                Err(failed) if failed.failure == RpcFailure::Refused => {}
-                Err(failed) => doubt = Some(failed),
+                Ok(other) if other.0 > known => (known, best) = other,
+                Err(failed) if failed.failure != RpcFailure::Refused => doubt = Some(failed),
+                _ => {}
             }
         }
-        let Some(failed) = doubt.filter(|_| !has_second) else { return Ok(best) };
+        let Some(failed) = doubt.filter(|_| !known.is_of_other_node) else { return Ok(best) };
         // The next call begins at another address, and has more time there.
-        self.order.note(
-            &HostPort { host: &to.host, port: to.port }.to_string(),
-            best.0.reached,
-            false,
-        );
+        self.order.note(&name, best.0.reached, false);
         Err(failed)
     }
 
@@ -67,22 +75,46 @@ impl Shared {
         name: String,
         at: SocketAddr,
         request: AnyRequest,
-    ) -> Result<Answer, Failed> {
-        let refused = |source| ClientError::Connect { address: name.clone(), source };
-        let (stream, _) = dial(vec![at]).await.map_err(refused)?;
+    ) -> Result<(Knowledge, Answer), Failed> {
+        let (stream, _) =
+            dial(vec![at]).await.map_err(|source| not_connected(name.clone(), source))?;
         let mut peer = self.log_in(stream, at, &name).await?;
         let response = peer.connection.send_and_watch(&request, PATIENCE, || {}).await?;
-        Ok((peer, response))
+        self.rate((peer, response)).await
     }
 
-    /// Whether a response names a leader other than this node, and its epoch.
-    fn knowledge(&self, (_, response): &Answer) -> (bool, Epoch) {
-        let AnyResponse::Fetch(response) = response else { return (false, -1) };
+    /// Asks who has responded. Kafka before 4.4 does not say that, and may count as this node.
+    async fn rate(&self, (mut peer, response): Answer) -> Result<(Knowledge, Answer), Failed> {
+        let mut known = self.read(&response);
+        if let Some((cluster_id, node)) = self.own_ids.get().filter(|_| !known.names_other_leader) {
+            let request = identity_request(cluster_id, *node).into();
+            let said = peer.connection.send_and_watch(&request, PATIENCE, || {}).await?;
+            known.is_of_other_node = said.error_codes().iter().any(|code| *code != 0);
+        }
+        Ok((known, (peer, response)))
+    }
+
+    fn read(&self, response: &AnyResponse) -> Knowledge {
+        let topics = if let AnyResponse::Fetch(it) = response { &it.responses[..] } else { &[] };
+        let leader =
+            topics.iter().flat_map(|it| &it.partitions).map(|it| &it.current_leader).next();
         let own = self.own_ids.get().map(|(_, node)| node.0);
-        let mut leaders =
-            response.responses.iter().flat_map(|it| &it.partitions).map(|it| &it.current_leader);
-        leaders.next().map_or((false, -1), |it| {
-            (it.leader_id >= 0 && Some(it.leader_id) != own, it.leader_epoch)
-        })
+        Knowledge {
+            names_other_leader: leader
+                .is_some_and(|it| it.leader_id >= 0 && Some(it.leader_id) != own),
+            is_of_other_node: true,
+            epoch: leader.map_or(-1, |it| it.leader_epoch),
+        }
+    }
+}
+
+/// The failure of a call to a bootstrap server. Right after a boot, routes and DNS may not work yet. That does not show that nobody
+/// is there, so it counts like silence.
+pub(super) fn not_connected(address: String, source: io::Error) -> Failed {
+    let is_unreachable =
+        matches!(source.kind(), ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable);
+    match is_unreachable || is_name_server_failure(&source) {
+        true => Failed::new(RpcFailure::Timeout, source),
+        false => ClientError::Connect { address, source }.into(),
     }
 }

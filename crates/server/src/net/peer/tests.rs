@@ -22,3 +22,10 @@ fn failures_of_few_addresses_are_remembered() {
     assert!(inbox.wait(Some(Instant::now() + timeout)).is_some(), "the probe ends");
     assert!(peers.shared.closing.0.lock().unwrap().is_empty());
 }
+
+#[test]
+fn missing_route_is_no_refusal() {
+    let failure = |kind: ErrorKind| shared_name::not_connected(String::new(), kind.into()).failure;
+    assert_eq!(failure(ErrorKind::HostUnreachable), RpcFailure::Timeout);
+    assert_eq!(failure(ErrorKind::ConnectionRefused), RpcFailure::Refused);
+}
