@@ -46,8 +46,12 @@ pub(crate) fn of_segment(path: &Path, name: Offset) -> Vec<LooseBatch<'_>> {
         let Ok(file) = File::open(path) else { break };
         let read = |part: &mut [u8], at| file.read_exact_at(part, at);
         // Users choose bytes of records, and can imitate batches there.
+        let due = all.last().map_or(name, |it| it.end.offset);
+        let mut base = [0; 8];
+        let has_due = read(&mut base, reader.position).is_ok() && base == due.to_be_bytes();
+        let min_offset = if has_due { due.saturating_add(1) } else { 0 };
         from = end_of_broken(path, &file, reader.position)
-            .or_else(|| search(reader.position + 1..reader.size, read));
+            .or_else(|| search(reader.position + 1..reader.size, min_offset, read));
     }
     let is_confirmed = |i: &usize| {
         let due = i.checked_sub(1).map_or(name, |before| all[before].end.offset);
@@ -71,11 +75,15 @@ fn begins_epoch(batch: &Batch) -> bool {
     records.iter().flatten().any(|(_, it)| matches!(it, ControlRecord::LeaderChange { .. }))
 }
 
-/// The position of the first whole batch in this part of a file.
-fn search(part: Range<u64>, read: impl Fn(&mut [u8], u64) -> io::Result<()>) -> Option<u64> {
+/// The position of the first whole batch in this part of a file whose offset is at least `min_offset`.
+fn search(
+    part: Range<u64>,
+    min_offset: Offset,
+    read: impl Fn(&mut [u8], u64) -> io::Result<()>,
+) -> Option<u64> {
     let read =
         |at: u64, length: u64| io::Result::Ok(Bytes::from(read_pages(at..at + length, &read)));
-    find_whole_batch(part, 0, read).ok()?
+    find_whole_batch(part, min_offset, read).ok()?
 }
 
 #[cfg(test)]
@@ -91,5 +99,5 @@ fn bad_sector_hides_no_later_batch() {
         part.copy_from_slice(&file[range]);
         Ok(())
     };
-    assert_eq!(search(1..file.len() as u64, read), Some(8192));
+    assert_eq!(search(1..file.len() as u64, 0, read), Some(8192));
 }

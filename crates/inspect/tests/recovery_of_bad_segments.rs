@@ -3,7 +3,7 @@
 use crate::golden::Golden;
 use crate::recovery_of_bad_disks::{LOG, read_log, request, three, write_segment};
 use quorate_base::{CommittedMark, Prng};
-use quorate_inspect::recover::{Plan, execute, plan};
+use quorate_inspect::recover::{Plan, Refusal, execute, plan};
 use quorate_inspect::{InspectOptions, inspect};
 use quorate_protocol::batch::{Batch, encode_data_batch};
 use quorate_storage::{CommittedStore, FileDisk};
@@ -153,19 +153,27 @@ fn damage_after_the_committed_mark_is_filled_too() {
     bytes[batches[5].position as usize + 30] ^= 1;
     fs::write(golden[0].dir.join(LOG), bytes).expect("can be written");
     assert!(inspect(&InspectOptions::of(&golden[0].root)).is_clean());
-    assert_eq!(kept(&plan(&request(&golden[..2])).expect("a plan")), kept(&intact));
+    let found = plan(&request(&golden[..2])).expect("a plan");
+    assert_eq!(kept(&found), kept(&intact));
+    assert_eq!(
+        found.refusals,
+        [Refusal::DataLossNotAccepted { here: 1, needed: 2 }],
+        "a start would cut the log"
+    );
 }
 
 #[test]
 fn batch_inside_a_damaged_record_is_no_batch() {
     let golden = three();
     let mut batches = read_log(&golden[0]);
-    let last = batches.last_mut().expect("a batch");
+    let last = batches.last().expect("a batch");
     let base = last.base_offset();
     let mut outer =
         encode_data_batch(base, last.header.partition_leader_epoch, 1, &[&last.bytes]).to_vec();
     outer[30] ^= 1;
-    last.bytes = outer.into();
-    write_segment(&golden[0], &batches);
-    assert_eq!(plan(&request(&golden[..1])).expect("a plan").end.offset, base);
+    for missing in [0, 1] {
+        batches.last_mut().expect("a batch").bytes = outer[..outer.len() - missing].to_vec().into();
+        write_segment(&golden[0], &batches);
+        assert_eq!(plan(&request(&golden[..1])).expect("a plan").end.offset, base);
+    }
 }

@@ -541,6 +541,7 @@ fn whole_voters(candidates: &[Candidate]) -> BTreeSet<NodeId> {
 pub(super) fn is_whole(it: &Candidate) -> bool {
     if it.is_empty()
         || it.had.is_some()
+        || it.own_end != it.inspection.log_end()
         || it.inspection.has_only_log()
         || it.inspection.has_lost_segments()
         || it.inspection.log.image.is_none()
