@@ -164,6 +164,8 @@ fn restored_node_waits_for_the_election_of_earlier_voters() {
         let (rpc, _) = sent_fetch(&actions).expect("it asks who leads");
         let actions = one.respond(rpc, leads(leader, 2));
         assert!(warnings(&actions).contains("still runs in epoch 2"), "{actions:?}");
+        let rpc = sent_describe(&actions).expect("it asks for the voters there");
+        one.step(Event::Response { rpc, result: Err(RpcFailure::UnsupportedVersion) });
         one
     };
     // Its lost disk was their leader, and they have not noticed the loss yet.

@@ -181,7 +181,7 @@ fn old_copy_does_not_lead_next_to_one_voter_that_knows_better() {
 
 #[test]
 fn survivor_that_names_a_dead_leader_is_asked_for_its_voters() {
-    let mut one = alone(&[1, 2]);
+    let mut one = alone(&[1, 2, 3]);
     let directory = key(1).directory_id.unwrap_or_default();
     let (_, actions) = one.vote(Ask { log: at(500, 4), directory, ..pre_vote(2, 4) });
     respond(&mut one, actions, 1, &[1, 2, 3]);
