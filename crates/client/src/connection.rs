@@ -68,6 +68,14 @@ pub struct Connection {
     others: Vec<SocketAddr>,
 }
 
+/// Rates the errors of the addresses of one name.
+pub(crate) fn says_more(error: &ClientError) -> u8 {
+    match error {
+        ClientError::Connect { .. } => 0,
+        error => 1 + u8::from(error.is_configuration_error()),
+    }
+}
+
 impl Connection {
     /// Connects to `host:port`, secures the connection, negotiates versions and authenticates.
     pub fn connect(address: &str, options: Options) -> Result<Connection, ClientError> {
@@ -80,10 +88,6 @@ impl Connection {
         options: Options,
     ) -> Result<Connection, ClientError> {
         let address = address.to_owned();
-        let says_more = |error: &ClientError| match error {
-            ClientError::Connect { .. } => 0,
-            error => 1 + u8::from(error.is_configuration_error()),
-        };
         let mut connection = first_of_name(
             all,
             move |at| Connection::connect_at(&address, at, options.clone()),

@@ -1,6 +1,8 @@
 //! Finds the leader of a quorum, and reads its description of the quorum.
 
-use crate::first_response::first_response;
+use crate::connection::says_more;
+use crate::first_response::{first_of_name, first_response};
+use crate::stream::addresses_of;
 use crate::{Admin, Attempts, ClientError, Connection, LiveOptions, Options};
 use quorate_protocol::ErrorCode;
 use quorate_protocol::messages::describe_quorum_response::{Node, PartitionData};
@@ -168,14 +170,21 @@ impl Quorum {
 
     /// Like [`Quorum::connect`], but gives up on a node that is silent for `patience` before it has accepted the login.
     pub fn connect_within(&self, address: &str, patience: Duration) -> Result<Admin, ClientError> {
+        Ok(Admin::over(Connection::connect_within(
+            address,
+            self.options_until_deadline(),
+            patience,
+        )?))
+    }
+
+    fn options_until_deadline(&self) -> Options {
         let left = self.deadline.saturating_duration_since(Instant::now());
-        let options = Options {
+        Options {
             connect_timeout: left.min(self.options.connect_timeout).max(CONNECT_TIMEOUT_MIN),
             // The server has the same timeout, and should be the first to report it.
             request_timeout: left.max(Duration::from_secs(1)) + Duration::from_secs(2),
             ..self.options.clone()
-        };
-        Ok(Admin::over(Connection::connect_within(address, options, patience)?))
+        }
     }
 
     /// Connects to the address that the leader of this cluster advertises.
@@ -195,14 +204,17 @@ impl Quorum {
     }
 
     fn describe_via(&self, address: &str) -> Result<DescribedQuorum, ClientError> {
-        let mut admin = self.connect(address)?;
-        loop {
-            let next = admin.connection().next_of_name();
-            match self.describe_over(admin, address) {
-                Err(error) if !self.is_over() => admin = Admin::over(next().ok_or(error)?),
-                outcome => return outcome,
-            }
-        }
+        // A name may stand for all controllers, and the first one may hang or know no leader.
+        let (quorum, name, options) =
+            (self.clone(), address.to_owned(), self.options_until_deadline());
+        let all = addresses_of(address, &options)?;
+        let describe = move |at| {
+            quorum.describe_over(
+                Admin::over(Connection::connect_at(&name, at, options.clone())?),
+                &name,
+            )
+        };
+        first_of_name(&all, describe, says_more)
     }
 
     fn describe_over(

@@ -378,7 +378,9 @@ impl Shared {
         if matches!(request, AnyRequest::ControllerRegistration(_)) {
             self.check_identity(&mut peer, to, timeout).await?;
         }
+        self.note_bootstrap_server(to, &peer, false);
         let response = peer.connection.send_and_watch(request, timeout, arriving).await?;
+        self.note_bootstrap_server(to, &peer, true);
         if let AnyRequest::ApiVersions(probe) = request
             && let Some(cluster_id) = &probe.cluster_id
         {

@@ -70,6 +70,17 @@ impl Shared {
         Err(failed)
     }
 
+    /// A controller with a hung disk still accepts logins. Until it has `responded`, new connections go to the next address.
+    pub(super) fn note_bootstrap_server(&self, to: &PeerAddress, peer: &Peer, responded: bool) {
+        if to.node.is_none() {
+            self.order.note(
+                &HostPort { host: &to.host, port: to.port }.to_string(),
+                peer.reached,
+                responded,
+            );
+        }
+    }
+
     async fn ask_at(
         self: Arc<Self>,
         name: String,
