@@ -9,6 +9,7 @@ use quorate_security::outgoing::ClientSecurity;
 use quorate_server::driver::clock::Clock;
 use quorate_server::driver::queue::{CoreInbox, Input};
 use quorate_server::net::peer::Peers;
+use quorate_server::net::resolver::Resolver;
 use quorate_server::telemetry::Telemetry;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -246,4 +247,41 @@ fn registration_is_not_sent_to_another_cluster() {
     sender.peers = sender.peers.in_cluster("another", NodeId(1));
     sender.send(1, context.address, AnyRequest::ControllerRegistration(Default::default()));
     sender.expect_failure(1, RpcFailure::Refused);
+}
+
+/// A bootstrap name with two addresses: this controller's, and a silent one.
+#[cfg(target_os = "linux")]
+fn shared_name(context: &TestEdge) -> (Sender, PeerAddress, TcpListener) {
+    let (mut sender, port) = (sender(), context.address.port());
+    let names = Resolver::with(1, |_| Ok([1, 2].map(|last| [127, 0, 0, last].into()).to_vec()));
+    sender.peers = sender.peers.with_names(names).in_cluster("another", NodeId(1));
+    let silent = TcpListener::bind(("127.0.0.2", port)).unwrap();
+    let to = PeerAddress { node: None, host: "all.test".to_owned(), port };
+    // The next request uses this connection.
+    sender.peers.send(0, to.clone(), vote(), DEADLINE);
+    sender.expect_answer(0);
+    (sender, to, silent)
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn silent_address_does_not_discard_another_nodes_response() {
+    let context = TestEdge::start(limits());
+    let (sender, to, _silent) = shared_name(&context);
+    sender.peers.send(1, to, fetch(), DEADLINE);
+    context.wait_until("the fetch is parked", || context.parked() == 1);
+    context.answer_parked();
+    sender.expect_answer(1);
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn hung_controller_does_not_hide_the_next_address() {
+    let context = TestEdge::start(limits());
+    let (sender, to, next) = shared_name(&context);
+    next.set_nonblocking(true).unwrap();
+    sender.peers.send(1, to.clone(), fetch(), Duration::from_millis(50));
+    sender.expect_failure(1, RpcFailure::Timeout);
+    sender.peers.send(2, to, fetch(), DEADLINE);
+    context.wait_until("the next address is called", || next.accept().is_ok());
 }

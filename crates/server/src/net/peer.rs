@@ -251,6 +251,12 @@ impl Peers {
         self
     }
 
+    /// Uses this resolver instead of the system's. Panics if the value was cloned or used before.
+    pub fn with_names(mut self, names: Resolver) -> Peers {
+        Arc::get_mut(&mut self.shared).expect("it is not in use yet").names = names;
+        self
+    }
+
     /// Its resolver. What others look up there is known when DNS fails.
     pub fn names(&self) -> Resolver {
         self.shared.names.clone()
