@@ -11,6 +11,8 @@ use std::time::{Duration, Instant};
 
 /// Pause between two rounds over all addresses.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// The time for each request of a search for the leader. A controller with a hung disk accepts logins, and then does not respond.
+const SEARCH_PATIENCE: Duration = Duration::from_secs(10);
 /// The shortest timeout for a connection, however little time is left.
 const CONNECT_TIMEOUT_MIN: Duration = Duration::from_millis(100);
 /// `controllers` instead of `brokers` in DescribeCluster.
@@ -177,6 +179,11 @@ impl Quorum {
         )?))
     }
 
+    fn options_for_search(&self) -> Options {
+        let options = self.options_until_deadline();
+        Options { request_timeout: options.request_timeout.min(SEARCH_PATIENCE), ..options }
+    }
+
     fn options_until_deadline(&self) -> Options {
         let left = self.deadline.saturating_duration_since(Instant::now());
         Options {
@@ -189,7 +196,7 @@ impl Quorum {
 
     /// Connects to the address that the leader of this cluster advertises.
     fn connect_in(&self, address: &str, cluster_id: &str) -> Result<Admin, ClientError> {
-        let mut admin = self.connect(address)?;
+        let mut admin = Admin::over(Connection::connect(address, self.options_for_search())?);
         if !admin.connection().has_metadata() {
             return Err(why_without_metadata(&mut admin));
         }
@@ -205,8 +212,7 @@ impl Quorum {
 
     fn describe_via(&self, address: &str) -> Result<DescribedQuorum, ClientError> {
         // A name may stand for all controllers, and the first one may hang or know no leader.
-        let (quorum, name, options) =
-            (self.clone(), address.to_owned(), self.options_until_deadline());
+        let (quorum, name, options) = (self.clone(), address.to_owned(), self.options_for_search());
         let all = addresses_of(address, &options)?;
         let describe = move |at| {
             quorum.describe_over(
@@ -236,6 +242,7 @@ impl Quorum {
         let node = cluster.brokers.iter().find(|node| node.broker_id == cluster.controller_id);
         let describe = |mut leader: Admin| {
             let (quorum, nodes) = describe_quorum(&mut leader)?;
+            leader.connection().set_request_timeout(self.options_until_deadline().request_timeout);
             Ok(DescribedQuorum {
                 leader,
                 cluster_id: cluster.cluster_id.to_string(),

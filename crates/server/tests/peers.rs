@@ -285,3 +285,13 @@ fn hung_controller_does_not_hide_the_next_address() {
     sender.peers.send(2, to, fetch(), DEADLINE);
     context.wait_until("the next address is called", || next.accept().is_ok());
 }
+
+#[test]
+fn search_for_the_leader_does_not_wait_for_a_hung_controller() {
+    let (context, timeout) = (TestEdge::start(limits()), Duration::from_secs(60));
+    let quorum =
+        quorate_client::Quorum::new(vec![context.address.to_string()], Default::default(), timeout);
+    let (_, result) = quorum.describe_each().remove(0);
+    assert!(matches!(result, Err(quorate_client::ClientError::Timeout { .. })), "{result:?}");
+    assert!(!quorum.is_over());
+}

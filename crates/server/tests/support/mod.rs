@@ -354,6 +354,7 @@ fn answer(request: quorate_server::driver::queue::Request, rote: &Rote) {
         }
         ControllerRequest::Fetch(_)
         | ControllerRequest::BrokerHeartbeat(_)
+        | ControllerRequest::DescribeQuorum(_)
         | ControllerRequest::AlterPartition(_) => {
             rote.parked.lock().unwrap().push(request.reply);
             return;
