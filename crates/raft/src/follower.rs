@@ -380,7 +380,9 @@ impl AsFollower<'_> {
         let leader = state.leader;
         self.leader_leads(call.sent);
         let epoch = self.epoch;
-        if self.passes_mut().lacks_echo(&partition.unknown_tags) {
+        if self.passes_mut().lacks_echo(&partition.unknown_tags)
+            && !mutated!(self, TrustsReturnedLeader | TrustsOldLoneVoter)
+        {
             // The leader's name may lead to another quorum now, without a failed call in between.
             return self.forget_comparison(cx);
         }
