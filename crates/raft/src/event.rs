@@ -148,8 +148,10 @@ pub enum RpcFailure {
     Timeout,
     /// The connection broke after it had been established.
     Disconnected,
-    /// The connection was refused, or the address does not resolve or route.
+    /// The connection was refused, or the name does not exist.
     Refused,
+    /// There is no route, or no name server responds. The peer may be running.
+    Unreachable,
     /// The peer supports no version that can carry this request (for a Vote request with `pre_vote`: version 2).
     UnsupportedVersion,
     /// TLS or SASL failed.

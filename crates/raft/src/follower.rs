@@ -341,7 +341,7 @@ impl AsFollower<'_> {
     ) {
         let response = match result {
             Ok(PeerResponse::Fetch(response)) if response.error_code == 0 => response,
-            Err(RpcFailure::Disconnected | RpcFailure::Refused) => {
+            Err(RpcFailure::Disconnected | RpcFailure::Refused | RpcFailure::Unreachable) => {
                 self.leader_call_failed(cx, call);
                 if let Some(node) = call.to.node {
                     self.peer_down(cx, node);

@@ -25,6 +25,7 @@ enum LastResponse {
     Responds,
     Silent,
     ConnectionRefused,
+    Unreachable,
     AccessDenied,
     OtherCluster,
     OtherDirectory,
@@ -56,6 +57,7 @@ impl Raft {
         let response = match result {
             Err(RpcFailure::Timeout) => LastResponse::Silent,
             Err(RpcFailure::Refused | RpcFailure::Disconnected) => LastResponse::ConnectionRefused,
+            Err(RpcFailure::Unreachable) => LastResponse::Unreachable,
             Err(RpcFailure::Authentication) => LastResponse::AccessDenied,
             Err(RpcFailure::Malformed | RpcFailure::UnsupportedVersion) => LastResponse::Responds,
             Ok(response) => match first_error(response) {
@@ -215,8 +217,12 @@ impl Raft {
         if self.log.persisted() < self.log.end().offset {
             return "This node's disk has not synced its log, so it does not fetch. Check that disk first".to_owned();
         }
-        let missing =
-            ids(&[None, Some(LastResponse::Silent), Some(LastResponse::ConnectionRefused)]);
+        let missing = ids(&[
+            None,
+            Some(LastResponse::Silent),
+            Some(LastResponse::ConnectionRefused),
+            Some(LastResponse::Unreachable),
+        ]);
         if !missing.is_empty() {
             // Needed even if enough of the others respond: the missing nodes may have records that these lack.
             return format!(
@@ -311,6 +317,9 @@ fn response_text(place: &PeerAddress, response: Option<LastResponse>) -> String 
         Some(LastResponse::Silent) => "does not respond",
         Some(LastResponse::ConnectionRefused) => {
             "cannot be reached: no process listens there, or DNS does not resolve its name"
+        }
+        Some(LastResponse::Unreachable) => {
+            "cannot be reached: there is no route to it, or DNS does not respond"
         }
         Some(LastResponse::AccessDenied) => "denies access to this node",
         Some(LastResponse::OtherCluster) => "belongs to another cluster",

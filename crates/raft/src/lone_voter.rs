@@ -415,6 +415,6 @@ impl Raft {
 
 /// Whether a controller may run there, although the call has failed. The first logins of a process fail until it has a ticket.
 fn may_work_later(result: &Result<PeerResponse, RpcFailure>) -> bool {
-    use RpcFailure::{Authentication, Disconnected, Timeout};
-    matches!(result, Err(Timeout | Disconnected | Authentication))
+    use RpcFailure::{Authentication, Disconnected, Timeout, Unreachable};
+    matches!(result, Err(Unreachable | Timeout | Disconnected | Authentication))
 }

@@ -1,5 +1,6 @@
 //! Handling of the outcomes of outgoing requests.
 
+use crate::RpcFailure::{Disconnected, Refused, Timeout, Unreachable};
 use crate::peers::{Outstanding, Purpose};
 use crate::raft::{Cx, Raft};
 use crate::{Action, LogLevel, PeerResponse, RpcFailure, RpcId};
@@ -17,10 +18,7 @@ impl Raft {
         let Some(call) = self.peers.finish(rpc) else {
             return;
         };
-        let responded = !matches!(
-            result,
-            Err(RpcFailure::Timeout | RpcFailure::Disconnected | RpcFailure::Refused)
-        );
+        let responded = !matches!(result, Err(Timeout | Disconnected | Refused | Unreachable));
         self.peers.note_response(&call.to, responded);
         self.note_last_response(&call, &result);
         match call.purpose {
@@ -102,7 +100,7 @@ impl Raft {
                 self.handle_bad_response(cx, call, "it supports no usable version of this request");
             }
             // Unreachable peers are normal, and a missing leader is logged elsewhere (`leaderless.rs`).
-            Err(RpcFailure::Timeout | RpcFailure::Disconnected | RpcFailure::Refused) => {
+            Err(Timeout | Disconnected | Refused | Unreachable) => {
                 self.peers.failed(&call.to, cx.now.time);
                 self.as_follower().was_out_of_reach(call.to.node);
                 self.as_follower().node_refused(call.to.node);

@@ -337,7 +337,10 @@ impl AsCandidate<'_> {
                 return self.pre_vote_unsupported(cx, voter);
             }
             other => {
-                if matches!(other, Err(RpcFailure::Refused | RpcFailure::Disconnected)) {
+                if matches!(
+                    other,
+                    Err(RpcFailure::Refused | RpcFailure::Disconnected | RpcFailure::Unreachable)
+                ) {
                     self.voter_unreachable(voter, pre_vote);
                 }
                 self.handle_failed_call(cx, call, &other);

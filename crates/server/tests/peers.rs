@@ -152,7 +152,9 @@ fn connections_to_the_old_address_of_a_peer_are_closed() {
 
 #[test]
 fn a_name_that_does_not_resolve_is_not_a_dead_peer() {
-    let sender = sender();
+    let mut sender = sender();
+    let names = Resolver::with(1, |_| Err(std::io::ErrorKind::NotFound.into()));
+    sender.peers = sender.peers.with_names(names);
     let to =
         PeerAddress { node: Some(NodeId(2)), host: "no-such-host.invalid".to_owned(), port: 1 };
     sender.peers.send(1, to, vote(), DEADLINE);

@@ -136,7 +136,8 @@ fn answer(machine: &mut NodeUnderTest, voice: &FakeLeader, byte: u8, dice: &mut 
             RpcFailure::Refused,
             RpcFailure::UnsupportedVersion,
             RpcFailure::Authentication,
-        ][usize::from(dice.byte() % 5)]),
+            RpcFailure::Unreachable,
+        ][usize::from(dice.byte() % 6)]),
     };
     machine.step(Event::PeerAnswered { rpc: call.rpc, result });
 }

@@ -4,6 +4,7 @@
 //! wait behind a parked fetch. Idle connections are reused. Each new connection resolves the name again, on separate
 //! threads.
 
+mod failed;
 mod shared_name;
 #[cfg(test)]
 mod tests;
@@ -14,6 +15,7 @@ use super::resolver::Resolver;
 use super::voter_calls::empty_vote;
 use crate::driver::queue::CoreQueue;
 use crate::telemetry::{REPORT_AGAIN, Telemetry, since_start};
+use failed::Failed;
 use quorate_base::{Incident, NodeId, Time};
 use quorate_client::{
     Admin, AsyncConnection, ClientError, Connection, Options, Traffic, identity_request,
@@ -24,7 +26,7 @@ use quorate_protocol::batch::MAX_BATCH_BYTES;
 use quorate_protocol::{AnyRequest, AnyResponse, ErrorCode};
 use quorate_security::outgoing::ClientSecurity;
 use std::collections::{BTreeMap, VecDeque};
-use std::io::{self, ErrorKind};
+use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
@@ -150,64 +152,6 @@ impl OpenConnection {
 impl Drop for OpenConnection {
     fn drop(&mut self) {
         self.0.peers.connections_closed.increment();
-    }
-}
-
-/// Why a request failed, and whether the peer's process seems to have ended.
-struct Failed {
-    failure: RpcFailure,
-    why: String,
-    peer_down: bool,
-}
-
-impl Failed {
-    /// The value of the `reason` label in metrics.
-    fn reason(&self) -> &'static str {
-        match self.failure {
-            RpcFailure::Timeout => "timeout",
-            RpcFailure::Disconnected => "disconnected",
-            RpcFailure::Refused => "refused",
-            RpcFailure::UnsupportedVersion => "unsupported_version",
-            RpcFailure::Malformed => "garbage",
-            RpcFailure::Authentication => "authentication",
-        }
-    }
-
-    fn new(failure: RpcFailure, why: impl ToString) -> Failed {
-        Failed { failure, why: why.to_string(), peer_down: false }
-    }
-}
-
-impl From<ClientError> for Failed {
-    fn from(error: ClientError) -> Failed {
-        let (failure, peer_down) = match &error {
-            ClientError::Closed { .. } => (RpcFailure::Disconnected, true),
-            ClientError::Connect { source, .. } => {
-                (RpcFailure::Refused, source.kind() == ErrorKind::ConnectionRefused)
-            }
-            ClientError::Io { source, .. } => (
-                RpcFailure::Disconnected,
-                matches!(
-                    source.kind(),
-                    ErrorKind::ConnectionReset
-                        | ErrorKind::BrokenPipe
-                        | ErrorKind::ConnectionAborted
-                ),
-            ),
-            ClientError::Timeout { .. } => (RpcFailure::Timeout, false),
-            ClientError::Tls { .. } | ClientError::Login { .. } | ClientError::Denied { .. } => {
-                (RpcFailure::Authentication, false)
-            }
-            ClientError::Unsupported { .. } | ClientError::NotInVersion { .. } => {
-                (RpcFailure::UnsupportedVersion, false)
-            }
-            ClientError::Wire { .. }
-            | ClientError::Correlation { .. }
-            | ClientError::FrameLength { .. }
-            | ClientError::Refused { .. }
-            | ClientError::Unexpected(_) => (RpcFailure::Malformed, false),
-        };
-        Failed { failure, why: error.to_string(), peer_down }
     }
 }
 
@@ -502,9 +446,6 @@ impl Shared {
         let dialling = tokio::time::timeout(self.options.connect_timeout, self.dial(to, &address));
         let (stream, reached) = match dialling.await {
             Ok(Ok(connected)) => connected,
-            Ok(Err(source)) if to.node.is_none() => {
-                return Err(shared_name::not_connected(address, source));
-            }
             Ok(Err(source)) => return Err(ClientError::Connect { address, source }.into()),
             Err(late) => return Err(Failed::new(RpcFailure::Timeout, late)),
         };

@@ -7,8 +7,6 @@ use quorate_client::{ClientError, identity_request, other_machines};
 use quorate_config::address::HostPort;
 use quorate_node::{PeerAddress, RpcFailure};
 use quorate_protocol::{AnyRequest, AnyResponse};
-use quorate_security::names::is_name_server_failure;
-use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -87,8 +85,9 @@ impl Shared {
         at: SocketAddr,
         request: AnyRequest,
     ) -> Result<(Knowledge, Answer), Failed> {
-        let (stream, _) =
-            dial(vec![at]).await.map_err(|source| not_connected(name.clone(), source))?;
+        let (stream, _) = dial(vec![at])
+            .await
+            .map_err(|source| ClientError::Connect { address: name.clone(), source })?;
         let mut peer = self.log_in(stream, at, &name).await?;
         let response = peer.connection.send_and_watch(&request, PATIENCE, || {}).await?;
         self.rate((peer, response)).await
@@ -116,16 +115,5 @@ impl Shared {
             is_of_other_node: true,
             epoch: leader.map_or(-1, |it| it.leader_epoch),
         }
-    }
-}
-
-/// The failure of a call to a bootstrap server. Right after a boot, routes and DNS may not work yet. That does not show that nobody
-/// is there, so it counts like silence.
-pub(super) fn not_connected(address: String, source: io::Error) -> Failed {
-    let is_unreachable =
-        matches!(source.kind(), ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable);
-    match is_unreachable || is_name_server_failure(&source) {
-        true => Failed::new(RpcFailure::Timeout, source),
-        false => ClientError::Connect { address, source }.into(),
     }
 }

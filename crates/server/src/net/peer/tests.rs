@@ -1,4 +1,5 @@
 use super::*;
+use std::io::ErrorKind;
 
 /// Each address that is due gets a thread and a connection, and requests can name any number of addresses.
 #[test]
@@ -25,7 +26,9 @@ fn failures_of_few_addresses_are_remembered() {
 
 #[test]
 fn missing_route_is_no_refusal() {
-    let failure = |kind: ErrorKind| shared_name::not_connected(String::new(), kind.into()).failure;
-    assert_eq!(failure(ErrorKind::HostUnreachable), RpcFailure::Timeout);
+    let failure = |kind: ErrorKind| {
+        Failed::from(ClientError::Connect { address: String::new(), source: kind.into() }).failure
+    };
+    assert_eq!(failure(ErrorKind::HostUnreachable), RpcFailure::Unreachable);
     assert_eq!(failure(ErrorKind::ConnectionRefused), RpcFailure::Refused);
 }
