@@ -5,13 +5,24 @@
 
 use crate::handler::AsFollower;
 use crate::log_comparison::LeaderLog;
+use crate::mutant::mutated;
 use crate::raft::Cx;
-use crate::role::RoleState;
+use crate::role::{Follower, RoleState};
 use crate::{Action, PeerAddress};
-use quorate_base::NodeId;
+use quorate_base::{NodeId, Offset};
 
 /// A download stays at its address until this many calls in a row have failed. At the other one it has to begin again.
 const DOWNLOAD_FAILURES_MAX: u32 = 3;
+
+impl Follower {
+    /// Drops all proof of the leader's identity. `end` is the end of this replica's log.
+    fn compare_again(&mut self, end: Offset) {
+        self.leader_log = LeaderLog::AgreesUntil(end);
+        self.snapshot_offered = false;
+        self.leader_is_known_voter = false;
+        self.has_named_voters = false;
+    }
+}
 
 impl AsFollower<'_> {
     /// Where the next request to the leader goes.
@@ -36,15 +47,29 @@ impl AsFollower<'_> {
         self.forget_comparison(cx);
     }
 
+    /// A node was unreachable. If it is the leader, its disk may be replaced before it returns, and it may then lead
+    /// another quorum in the same epoch.
+    pub(crate) fn was_out_of_reach(&mut self, node: Option<NodeId>) {
+        if mutated!(self, TrustsReturnedLeader) {
+            return;
+        }
+        self.compared_mut().take_if(|(leader, _)| Some(*leader) == node);
+        let until = self.log.end().offset;
+        let Some(state) = self.state_mut().filter(|it| Some(it.leader) == node) else { return };
+        if state.download.is_some() {
+            // The download continues, because each part names its snapshot. The comparison follows it.
+            state.has_timed_out = true;
+        } else if state.leader_log == LeaderLog::Same {
+            state.compare_again(until);
+        }
+    }
+
     /// Another process may respond for the leader now. It has to show its log first.
     pub(crate) fn forget_comparison(&mut self, cx: &mut Cx) {
         *self.compared_mut() = None;
         let end = self.log.end().offset;
         let Some(state) = self.state_mut() else { return };
-        state.leader_log = LeaderLog::AgreesUntil(end);
-        state.snapshot_offered = false;
-        state.leader_is_known_voter = false;
-        state.has_named_voters = false;
+        state.compare_again(end);
         state.log_matches_leader = false;
         if let Some(download) = state.download.take() {
             cx.push(Action::DiscardSnapshot { id: download.id });

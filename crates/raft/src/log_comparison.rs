@@ -181,25 +181,6 @@ impl AsFollower<'_> {
         true
     }
 
-    /// A node was unreachable. If it is the leader, its disk may be replaced before it returns, and it may then lead
-    /// another quorum in the same epoch.
-    pub(crate) fn was_out_of_reach(&mut self, node: Option<NodeId>) {
-        if self.compared.is_none_or(|(leader, _)| Some(leader) != node)
-            || mutated!(self, TrustsReturnedLeader)
-        {
-            return;
-        }
-        *self.compared_mut() = None;
-        let until = self.log.end().offset;
-        if let Some(state) = self.state_mut()
-            && state.leader_log == LeaderLog::Same
-            && state.download.is_none()
-        {
-            state.leader_log = LeaderLog::AgreesUntil(until);
-            state.has_named_voters = false;
-        }
-    }
-
     /// The leader's records are not those of this log.
     fn refuse_log(&mut self, cx: &mut Cx) {
         let RoleState::Follower(state) = &self.role else { return };

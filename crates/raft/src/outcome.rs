@@ -81,6 +81,9 @@ impl Raft {
         call: &Outstanding,
         result: &Result<PeerResponse, RpcFailure>,
     ) {
+        if result.as_ref().is_err_and(|it| *it != RpcFailure::UnsupportedVersion) {
+            self.as_follower().was_out_of_reach(call.to.node);
+        }
         match result {
             Ok(response) => {
                 let why = match error_of(response) {
@@ -102,7 +105,6 @@ impl Raft {
             // Unreachable peers are normal, and a missing leader is logged elsewhere (`leaderless.rs`).
             Err(Timeout | Disconnected | Refused | Unreachable) => {
                 self.peers.failed(&call.to, cx.now.time);
-                self.as_follower().was_out_of_reach(call.to.node);
                 self.as_follower().node_refused(call.to.node);
             }
         }

@@ -466,3 +466,53 @@ fn restored_quorum_does_not_elect_its_backup_again() {
         }
     }
 }
+
+/// Leader 2 offers snapshot 50, and has deleted it whenever it is fetched. The call with this number fails. After that, another quorum
+/// responds with the same leader and epoch, and offers snapshot 70. Returns the snapshots that are fetched.
+fn fetched_around(failing_call: usize, failure: RpcFailure) -> Vec<i64> {
+    let (mut one, mut fetched, mut calls) = (away_for_long(), Vec::new(), 0);
+    let mut actions = one.begin(2, 6).1;
+    while calls < failing_call + 10 {
+        let Some(action) = actions.pop() else {
+            actions = one.timeout();
+            continue;
+        };
+        let Action::Send { rpc, request, .. } = action else { continue };
+        let (end_offset, disk) = if calls > failing_call { (70, 600) } else { (50, 0) };
+        let response = match request {
+            PeerRequest::DescribeQuorum(_) => {
+                describes(&[on_disk(2, disk + 22), on_disk(3, disk + 33)])
+            }
+            PeerRequest::Fetch(_) => {
+                let snapshot_id = SnapshotId { end_offset, epoch: 6, ..Default::default() };
+                PeerResponse::Fetch(fetch_answer(PartitionData {
+                    snapshot_id,
+                    current_leader: leader_is(2, 6),
+                    ..Default::default()
+                }))
+            }
+            PeerRequest::FetchSnapshot(request) => {
+                fetched.push(request.topics[0].partitions[0].snapshot_id.end_offset);
+                let mut chunk = whole_chunk(at(end_offset, 6), b"");
+                chunk.error_code = ErrorCode::SnapshotNotFound.code();
+                PeerResponse::FetchSnapshot(chunk_answer(chunk))
+            }
+            _ => refused(-1, 6),
+        };
+        let result = if calls == failing_call { Err(failure) } else { Ok(response) };
+        actions.extend(one.step(Event::Response { rpc, result }));
+        calls += 1;
+    }
+    fetched
+}
+
+#[test]
+fn leader_proves_its_identity_again_after_any_failed_call() {
+    use RpcFailure::{Authentication, Disconnected, Malformed, Refused, Timeout, Unreachable};
+    for failure in [Timeout, Disconnected, Refused, Unreachable, Authentication, Malformed] {
+        for call in 0..8 {
+            assert!(!fetched_around(call, failure).contains(&70), "{failure:?} in call {call}");
+        }
+        assert!(fetched_around(7, failure).contains(&50));
+    }
+}
