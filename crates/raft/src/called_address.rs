@@ -58,7 +58,7 @@ impl AsFollower<'_> {
         let Some(state) = self.state_mut().filter(|it| Some(it.leader) == node) else { return };
         if state.download.is_some() {
             // The download continues, because each part names its snapshot. The comparison follows it.
-            state.has_timed_out = true;
+            state.was_away = true;
         } else if state.leader_log == LeaderLog::Same {
             state.compare_again(until);
         }

@@ -228,7 +228,7 @@ impl AsFollower<'_> {
     pub(crate) fn note_timeout(&mut self, now: Time) {
         let is_fetching = self.installing.is_none();
         if let Some(state) = self.state_mut() {
-            state.has_timed_out |= is_fetching && state.fetch_deadline <= now;
+            state.was_away |= is_fetching && state.fetch_deadline <= now;
         }
     }
 
@@ -297,7 +297,7 @@ impl AsFollower<'_> {
                 self.send(cx, to, Purpose::FetchSnapshot, request);
             }
             None => {
-                if self.state_mut().is_some_and(|it| std::mem::take(&mut it.has_timed_out)) {
+                if self.state_mut().is_some_and(|it| std::mem::take(&mut it.was_away)) {
                     self.was_out_of_reach(to.node);
                 }
                 if self.compare_logs(cx, &to) || self.request_voters(cx, &to) {

@@ -67,22 +67,13 @@ impl Raft {
             .collect()
     }
 
-    /// False only for planted bugs of followers. They need a wrong leader, and a thorough search would prevent that.
-    fn looks_thoroughly(&self) -> bool {
-        !mutated!(self, TrustsReturnedLeader | TrustsOldLoneVoter)
-    }
-
     pub(crate) fn new_lone_voter(&self, now: Time) -> LoneVoter {
-        let (wait_min, ask_all_after) = match self.looks_thoroughly() {
-            true => (FIRST_LOOK, LOOK_AT_MOST),
-            false => (Duration::ZERO, Duration::from_secs(24 * 3600)),
-        };
         LoneVoter {
             open: self.configured_others().into_iter().collect(),
-            lead_at: now + self.config.request_timeout.max(wait_min),
+            lead_at: now + self.config.request_timeout.max(FIRST_LOOK),
             waits_for_election: false,
             later_members: LaterMembers::default(),
-            ask_all_at: now + ask_all_after,
+            ask_all_at: now + LOOK_AT_MOST,
             looked_at: now,
             look_at: now + LOOK_AGAIN,
             turn: 0,
@@ -247,7 +238,7 @@ impl Raft {
         result: Result<PeerResponse, RpcFailure>,
     ) {
         if may_work_later(&result)
-            && self.looks_thoroughly()
+            && !mutated!(self, LeadsAfterFailedCall)
             && self.lone_voter.open.contains(&call.to)
         {
             self.peers.failed(&call.to, cx.now.time);
@@ -279,8 +270,7 @@ impl Raft {
         let may_be_old = self.is_about_to_lead_alone() && self.mark.alone_since.is_some();
         let is_asked =
             to.as_ref().is_some_and(|it| (&it.host, it.port) == (&call.to.host, call.to.port));
-        let needs_voters = (may_be_old || self.may_have_later_members(cx.now.time))
-            && (leader < 0 || self.looks_thoroughly());
+        let needs_voters = may_be_old || self.may_have_later_members(cx.now.time);
         let witness = (needs_voters && !is_asked).then(|| call.to.clone());
         for to in to.into_iter().chain(witness) {
             self.send(cx, to, Purpose::DescribeOtherLeader, describe_request());
@@ -337,7 +327,7 @@ impl Raft {
         call: &Outstanding,
         result: Result<PeerResponse, RpcFailure>,
     ) {
-        if self.is_about_to_lead_alone() && may_work_later(&result) && self.looks_thoroughly() {
+        if self.is_about_to_lead_alone() && may_work_later(&result) {
             // The leader's name may need a slow lookup or a ticket of its own.
             self.lone_voter.open.insert(call.to.clone());
             self.lone_voter.wait_once_more(cx.now.time);
@@ -416,5 +406,5 @@ impl Raft {
 /// Whether a controller may run there, although the call has failed. The first logins of a process fail until it has a ticket.
 fn may_work_later(result: &Result<PeerResponse, RpcFailure>) -> bool {
     use RpcFailure::{Authentication, Disconnected, Timeout, Unreachable};
-    matches!(result, Err(Unreachable | Timeout | Disconnected | Authentication))
+    matches!(result, Err(Timeout | Disconnected | Authentication | Unreachable))
 }

@@ -97,6 +97,8 @@ pub enum Mutant {
     ElectsRestoredLog,
     /// A follower does not compare logs again with a leader that was out of reach.
     TrustsReturnedLeader,
+    /// The only voter takes a failed login or a missing route for an absent quorum.
+    LeadsAfterFailedCall,
     /// A broker learns an epoch that only one voter has.
     TellsBrokersAnyEpoch,
     /// A replica empties its log, and has not saved that this is no loss.

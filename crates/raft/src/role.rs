@@ -93,8 +93,9 @@ pub(crate) struct Follower {
     pub start_election_at_once: bool,
     /// True once a fetch succeeded: from then on pre-votes are refused.
     pub has_fetched: bool,
-    /// The fetch timeout has passed, even if a delayed message has renewed it since. The logs must be compared again.
-    pub has_timed_out: bool,
+    /// The fetch timeout has passed, even if a delayed message has renewed it since. Or a call has failed during a download.
+    /// The logs must be compared again.
+    pub was_away: bool,
     /// When a fetch last succeeded, and the high watermark in its response.
     pub last_fetch: Option<Time>,
     pub leader_high_watermark: Option<quorate_base::Offset>,

@@ -295,7 +295,7 @@ impl Raft {
             leader_resigned: false,
             start_election_at_once: false,
             has_fetched: false,
-            has_timed_out: false,
+            was_away: false,
             last_fetch: None,
             leader_high_watermark: None,
             needs_pass_since: None,

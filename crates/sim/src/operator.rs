@@ -9,6 +9,7 @@ mod clean_up;
 mod disks;
 mod empty_voter;
 mod hostile;
+mod late_network;
 mod names;
 mod unrepaired;
 mod voters;
@@ -282,6 +283,7 @@ pub struct Operator {
     removed: Option<(NodeId, Offset)>,
     /// That voter also loses its vote files, soon after its next start.
     removes_votes_of: Option<NodeId>,
+    late_network: Option<late_network::LateNetwork>,
     /// No voter has a log any more.
     pub has_removed_all_logs: bool,
 }
@@ -307,6 +309,7 @@ impl Operator {
             restored: None,
             removed: None,
             removes_votes_of: None,
+            late_network: None,
             has_removed_all_logs: false,
         }
     }
@@ -411,6 +414,7 @@ impl World {
     /// Repairs everything, as the documentation describes.
     pub fn repair(&mut self) {
         self.network.names.clear();
+        self.operator.late_network = None;
         self.end_other_quorum();
         self.finish_lists();
         self.hosts.values_mut().for_each(|host| host.sync_delay = Duration::ZERO);

@@ -8,9 +8,10 @@ use quorate_base::{NodeId, Offset};
 use std::time::Duration;
 
 impl World {
-    /// A restored node waits only ten seconds for the earlier voters, and faults can keep them from an election for longer.
+    /// A node that is alone waits only ten seconds for the earlier voters, and faults can keep them from an election for longer.
     pub(super) fn is_made_without_faults(&self, mistake: Mistake) -> bool {
-        self.options.is_repaired_late && mistake == Mistake::RestoresAlone
+        let is_formatted = mistake == Mistake::FormatsAlone && self.options.seed.is_multiple_of(2);
+        self.options.is_repaired_late && (mistake == Mistake::RestoresAlone || is_formatted)
     }
 
     /// Checks that the other voters commit, and that a quorum that exists by mistake gives way if it can find them.
@@ -22,8 +23,12 @@ impl World {
                 world.all_voters_count() && world.options.voter_ids().all(commits)
             });
             self.make(mistake);
+            if let Some(id) = self.options.voter_ids().find(|id| !self.is_member(*id)) {
+                self.delay_network_of(id);
+            }
         }
-        let pause = self.now + Duration::from_secs(3);
+        let seconds = if self.operator.late_network.is_some() { 15 } else { 3 };
+        let pause = self.now + Duration::from_secs(seconds);
         while self.advance(pause) {}
         let mut first = None;
         self.wait_until("the quorum commits without a repair", |world| {
@@ -34,8 +39,10 @@ impl World {
         if mistake == Mistake::FormatsAlone {
             self.wait_until("the wrong quorum gives way", |world| !world.has_second_leader());
         }
-        if let Some(old) =
-            self.operator.recovered.filter(|id| self.hosts[id].setup.servers.is_some())
+        if let Some(old) = self
+            .operator
+            .recovered
+            .filter(|id| self.hosts[id].setup.servers.iter().any(|it| it.len() > 1))
         {
             // It would lead again within a moment.
             let mut calm_since = self.now;

@@ -52,7 +52,9 @@ impl World {
         }
         self.take_down(first, "the copy of its disk from the first day is put back");
         self.mount(first, copy);
-        let servers = self.operator.prng.chance(3, 4).then(|| self.options.node_ids().collect());
+        // If it lists only itself, nothing but the checks of the other voters protects their logs.
+        let lists_all = self.operator.prng.chance(3, 4);
+        let servers = Some(if lists_all { self.options.node_ids().collect() } else { vec![first] });
         self.hosts.get_mut(&first).expect("it exists").setup.servers = servers;
         // It leads until another voter calls it, and writes records of its own.
         self.operator.recovered = Some(first);

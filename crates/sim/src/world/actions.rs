@@ -200,6 +200,9 @@ impl World {
     ) {
         claims_only_synced(&self.hosts[&id], request);
         self.check_listeners(id, to.port, request);
+        if let Some(failure) = self.early_failure(id) {
+            return self.tell(id, Event::PeerAnswered { rpc, result: Err(failure) });
+        }
         let callee = self.machine_at(&to.host);
         match callee.filter(|host| self.hosts.contains_key(host)) {
             Some(callee) => self.call(id, rpc, callee, request, timeout),
