@@ -3,7 +3,7 @@
 use crate::golden::Golden;
 use crate::recovery_of_bad_disks::{LOG, read_log, request, three, write_segment};
 use quorate_base::{CommittedMark, Prng};
-use quorate_inspect::recover::{Plan, Refusal, execute, plan};
+use quorate_inspect::recover::{ExecuteError, Plan, Refusal, execute, plan};
 use quorate_inspect::{InspectOptions, inspect};
 use quorate_protocol::batch::{Batch, encode_data_batch};
 use quorate_storage::{CommittedStore, FileDisk};
@@ -176,4 +176,28 @@ fn batch_inside_a_damaged_record_is_no_batch() {
         write_segment(&golden[0], &batches);
         assert_eq!(plan(&request(&golden[..1])).expect("a plan").end.offset, base);
     }
+}
+
+/// Two nodes have the same records. The first log is damaged in the middle, and the second has a torn end.
+fn damaged_and_torn() -> [Golden; 3] {
+    let golden = three();
+    let mut bytes = fs::read(golden[0].dir.join(LOG)).expect("readable");
+    fs::write(golden[1].dir.join(LOG), [&bytes[..], &[0; 5]].concat()).expect("can be written");
+    bytes[read_log(&golden[0])[5].position as usize + 30] ^= 1;
+    fs::write(golden[0].dir.join(LOG), bytes).expect("can be written");
+    golden
+}
+
+#[test]
+fn crashed_node_is_preferred_to_a_bad_disk() {
+    let golden = damaged_and_torn();
+    assert_eq!(plan(&request(&golden[..2])).expect("a plan").target().directory, golden[1].root);
+}
+
+#[test]
+fn log_that_is_cut_at_its_damage_ends_the_plan() {
+    let golden = damaged_and_torn();
+    let found = plan(&request(&golden[..2])).expect("a plan");
+    write_segment(&golden[0], &read_log(&three()[0])[..5]);
+    assert!(matches!(execute(&found, None, "T", 1000), Err(ExecuteError::Changed { .. })));
 }

@@ -74,6 +74,7 @@ pub(super) fn read_all(request: &Request) -> Result<Vec<Candidate>, PlanError> {
             is_requested_target: request.target.iter().any(|it| same_path(&directory, it)),
             directory,
             own_end: found.log_end(),
+            own_bytes: log_bytes(&found),
             inspection: found,
             key,
             is_voter: false,
@@ -138,6 +139,10 @@ pub(super) fn check_is_controller(target: &Candidate, kept: &Inspection) -> Resu
 /// Inspects a directory by itself.
 pub(super) fn read(directory: &Path) -> Inspection {
     inspect(&InspectOptions::of(directory)).with_trial_start()
+}
+
+pub(super) fn log_bytes(found: &Inspection) -> u64 {
+    found.log.segments.iter().map(|it| it.bytes).sum()
 }
 
 /// Keeps as much of each damaged log as all files together allow.

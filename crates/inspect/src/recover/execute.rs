@@ -3,7 +3,7 @@
 
 use super::backup::back_up;
 use super::bump::raise;
-use super::directories::read;
+use super::directories::{log_bytes, read};
 use super::new_log::{NewLog, remove_unfinished};
 use super::owner::Owner;
 use super::plan::{Candidate, NewVoters, Plan, is_whole};
@@ -107,9 +107,9 @@ pub fn execute(
     let mut locks = Vec::new();
     for it in &plan.candidates {
         locks.push(disk.lock(&it.directory.join(LOCK))?);
-        let now = read(&it.directory).log_end();
-        let planned = it.own_end;
-        if now != planned {
+        let found = read(&it.directory);
+        if found.log_end() != it.own_end || log_bytes(&found) != it.own_bytes {
+            let (planned, now) = (it.inspection.log_end(), found.log_end());
             let directory = it.directory.clone();
             return Err(ExecuteError::Changed { directory, planned, now });
         }

@@ -57,6 +57,8 @@ pub struct Candidate {
     pub inspection: Inspection,
     /// The end of its log, as `fsck` shows it.
     pub(super) own_end: OffsetAndEpoch,
+    /// The size of its segments, with what follows any damage.
+    pub(super) own_bytes: u64,
     /// The node id and the directory id.
     pub key: ReplicaKey,
     /// Whether the node is a voter, according to the best log.
@@ -254,6 +256,7 @@ fn decide(request: &Request, mut candidates: Vec<Candidate>) -> Result<Plan, Pla
         (
             it.inspection.log_end(),
             it.inspection.log.image.is_some(),
+            it.own_end == it.inspection.log_end() && !has_damage(&it.inspection),
             !is_interrupted(&it.inspection),
         )
     };
@@ -553,8 +556,13 @@ pub(super) fn is_whole(it: &Candidate) -> bool {
     if it.inspection.is_recovering() {
         return false;
     }
+    !has_damage(&it.inspection)
+}
+
+/// Whether the log has more damage than a crash leaves.
+fn has_damage(found: &Inspection) -> bool {
     let lost = |kind: &Kind| {
         !matches!(kind, Kind::TornTail { .. }) && kind.text().severity == Severity::Problem
     };
-    it.inspection.log.damaged.is_none() || !it.inspection.findings.iter().any(|it| lost(&it.kind))
+    found.log.damaged.is_some() && found.findings.iter().any(|it| lost(&it.kind))
 }
