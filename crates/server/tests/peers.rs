@@ -216,6 +216,13 @@ fn response_that_keeps_arriving_is_waited_for() {
     assert!(matches!(last, Some(Event::PeerAnswered { result: Ok(_), .. })), "{last:?}");
 }
 
+fn forward(mut client: TcpStream, target: SocketAddr) -> std::io::Result<u64> {
+    let mut server = TcpStream::connect(target)?;
+    let (mut from, mut to) = (client.try_clone()?, server.try_clone()?);
+    std::thread::spawn(move || std::io::copy(&mut from, &mut to));
+    std::io::copy(&mut server, &mut client)
+}
+
 /// Each new connection needs longer than a request may take.
 #[test]
 fn connection_outlives_the_request_that_opened_it() {
@@ -223,16 +230,13 @@ fn connection_outlives_the_request_that_opened_it() {
     let (context, sender) = (TestEdge::start(limits()), sender());
     let (proxy, target) = (TcpListener::bind("127.0.0.1:0").unwrap(), context.address);
     let port = proxy.local_addr().unwrap().port();
-    let forward = move |mut client: TcpStream| {
+    let delayed = move |client| {
         std::thread::sleep(TIMEOUT * 2);
-        let mut server = TcpStream::connect(target)?;
-        let (mut from, mut to) = (client.try_clone()?, server.try_clone()?);
-        std::thread::spawn(move || std::io::copy(&mut from, &mut to));
-        std::io::copy(&mut server, &mut client)
+        forward(client, target)
     };
     std::thread::spawn(move || {
         for client in proxy.incoming().flatten() {
-            std::thread::spawn(move || forward(client));
+            std::thread::spawn(move || delayed(client));
         }
     });
     let to = PeerAddress { node: Some(NodeId(2)), host: "127.0.0.1".to_owned(), port };
@@ -296,4 +300,26 @@ fn search_for_the_leader_does_not_wait_for_a_hung_controller() {
     let (_, result) = quorum.describe_each().remove(0);
     assert!(matches!(result, Err(quorate_client::ClientError::Timeout { .. })), "{result:?}");
     assert!(!quorum.is_over());
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn fetch_fails_once_if_the_name_leads_to_another_machine() {
+    let (context, mut sender) = (TestEdge::start(limits()), sender());
+    let (target, port) = (context.address, context.address.port());
+    let names = Resolver::with(1, |_| Ok([2, 1].map(|last| [127, 0, 0, last].into()).to_vec()));
+    sender.peers = sender.peers.with_names(names);
+    let to = PeerAddress { node: Some(NodeId(2)), host: "leader.test".to_owned(), port };
+    // The first machine takes one connection, and the parked fetch keeps that busy.
+    let first = TcpListener::bind(("127.0.0.2", port)).unwrap();
+    sender.peers.send(1, to.clone(), fetch(), DEADLINE);
+    let (client, _) = first.accept().unwrap();
+    drop(first);
+    std::thread::spawn(move || forward(client, target));
+    context.wait_until("the fetch is parked", || context.parked() == 1);
+    context.fill_fetches();
+    sender.peers.send(2, to.clone(), fetch(), DEADLINE);
+    sender.expect_failure(2, RpcFailure::Disconnected);
+    sender.peers.send(3, to, fetch(), DEADLINE);
+    sender.expect_answer(3);
 }

@@ -5,6 +5,7 @@
 //! threads.
 
 mod failed;
+mod moved_leader;
 mod shared_name;
 #[cfg(test)]
 mod tests;
@@ -73,6 +74,7 @@ struct Shared {
     telemetry: Arc<Telemetry>,
     names: Resolver,
     order: AddressOrder,
+    last_read: moved_leader::LastRead,
     /// The addresses at which logins fail, and when to report that next.
     failed_logins: Failing,
     /// The addresses that close connections without a response, and when to look for the reason next.
@@ -180,6 +182,7 @@ impl Peers {
             telemetry,
             names: Resolver::new(LOOK_UPS_MAX),
             order: AddressOrder::default(),
+            last_read: Default::default(),
             failed_logins: Failing::default(),
             closing: Failing::default(),
             diagnoses: Arc::new(Semaphore::new(DIAGNOSES_MAX)),
@@ -327,6 +330,11 @@ impl Shared {
         };
         if matches!(request, AnyRequest::ControllerRegistration(_)) {
             self.check_identity(&mut peer, to, timeout).await?;
+        }
+        if let Err(moved) = self.last_read.check(to, request, peer.reached) {
+            // The next call gets this connection, even if the name has many addresses.
+            self.give_back(to, peer);
+            return Err(moved);
         }
         self.note_bootstrap_server(to, &peer, false);
         let response = peer.connection.send_and_watch(request, timeout, arriving).await?;
