@@ -68,6 +68,9 @@ pub struct Connection {
     others: Vec<SocketAddr>,
 }
 
+/// Returns a new connection if it is of use.
+type Check = fn(Connection) -> Result<Connection, ClientError>;
+
 /// Rates the errors of the addresses of one name.
 pub(crate) fn says_more(error: &ClientError) -> u8 {
     match error {
@@ -79,18 +82,20 @@ pub(crate) fn says_more(error: &ClientError) -> u8 {
 impl Connection {
     /// Connects to `host:port`, secures the connection, negotiates versions and authenticates.
     pub fn connect(address: &str, options: Options) -> Result<Connection, ClientError> {
-        Connection::connect_to_any(address, &addresses_of(address, &options)?, options)
+        Connection::connect_to_any(address, &addresses_of(address, &options)?, options, Ok)
     }
 
-    fn connect_to_any(
+    /// Connects to the first of these addresses of a name that passes the check.
+    pub(crate) fn connect_to_any(
         address: &str,
         all: &[SocketAddr],
         options: Options,
+        check: Check,
     ) -> Result<Connection, ClientError> {
         let address = address.to_owned();
         let mut connection = first_of_name(
             all,
-            move |at| Connection::connect_at(&address, at, options.clone()),
+            move |at| Connection::connect_at(&address, at, options.clone()).and_then(check),
             says_more,
         )?;
         connection.others = crate::other_machines(all, connection.at);
@@ -98,12 +103,12 @@ impl Connection {
     }
 
     /// Returns a function that connects to the next machine with this name, if one responds. A name may stand for all controllers.
-    pub(crate) fn next_of_name(&self) -> impl FnOnce() -> Option<Connection> + use<> {
+    pub(crate) fn next_of_name(&self, check: Check) -> impl FnOnce() -> Option<Connection> + use<> {
         let next = (!self.others.is_empty())
             .then(|| (self.address().to_owned(), self.others.clone(), self.options().clone()));
         move || {
             next.and_then(|(name, all, options)| {
-                Connection::connect_to_any(&name, &all, options).ok()
+                Connection::connect_to_any(&name, &all, options, check).ok()
             })
         }
     }

@@ -10,6 +10,7 @@ mod comparison;
 pub use comparison::Comparison;
 
 use crate::first_response::first_response;
+use crate::stream::addresses_of;
 use crate::{Attempts, ClientError, Connection, Options, host_port};
 use bytes::Bytes;
 use quorate_base::{Epoch, NodeId, Offset, OffsetAndEpoch, ReplicaKey, Uuid};
@@ -222,7 +223,7 @@ impl LiveLog {
         let mut tried = BTreeSet::new();
         loop {
             while let Some(connection) = self.connection.take() {
-                let next = connection.next_of_name();
+                let next = connection.next_of_name(responding);
                 if let Some(step) = self.fetch(connection, &mut attempts)? {
                     return Ok(step);
                 }
@@ -237,8 +238,12 @@ impl LiveLog {
             if places.is_empty() {
                 break;
             }
-            let client = self.options.client.clone();
-            let connect = move |address: &str| Connection::connect(address, client.clone());
+            let (client, count) = (self.options.client.clone(), places.len());
+            let connect = move |address: &str| {
+                let all = addresses_of(address, &client)?;
+                let check = if count > 1 || all.len() > 1 { responding } else { Ok };
+                Connection::connect_to_any(address, &all, client.clone(), check)
+            };
             match first_response(&places, connect) {
                 Ok(connection) => {
                     tried.insert((connection.address().to_owned(), self.epoch));
@@ -563,6 +568,15 @@ impl LiveLog {
 /// The error code of the response; if there is none, that of its partition.
 fn first_error(response: i16, partition: i16) -> i16 {
     if response == 0 { partition } else { response }
+}
+
+/// A controller with a hung disk accepts logins, but responds to no fetch. All others refuse this one at once, because of its epoch.
+fn responding(mut connection: Connection) -> Result<Connection, ClientError> {
+    if connection.version_for(ApiKey::Fetch) >= Some(FETCH_VERSION_MIN) {
+        let unread = LiveLog::new(LiveOptions::anonymous(Vec::new(), Options::default()));
+        connection.call(unread.fetch_request())?;
+    }
+    Ok(connection)
 }
 
 fn bad_snapshot(id: OffsetAndEpoch, why: &str) -> LiveError {

@@ -2,6 +2,7 @@
 
 use crate::support::{DEADLINE, TestEdge, limits, silent_core};
 use quorate_base::NodeId;
+use quorate_client::{LiveLog, LiveOptions, Options};
 use quorate_node::{Event, PeerAddress, RpcFailure};
 use quorate_protocol::messages::{CreateTopicsRequest, FetchRequest, VoteRequest};
 use quorate_protocol::{AnyRequest, AnyResponse};
@@ -322,4 +323,17 @@ fn fetch_fails_once_if_the_name_leads_to_another_machine() {
     sender.expect_failure(2, RpcFailure::Disconnected);
     sender.peers.send(3, to, fetch(), DEADLINE);
     sender.expect_answer(3);
+}
+
+#[test]
+fn reader_of_the_log_does_not_wait_for_a_hung_controller() {
+    let [hung, working] = [(); 2].map(|()| TestEdge::start(limits()));
+    working.fill_fetches();
+    let addresses = vec![hung.address.to_string(), working.address.to_string()];
+    let (mut log, start) =
+        (LiveLog::new(LiveOptions::anonymous(addresses, Options::default())), Instant::now());
+    // The bytes of that response are no batches.
+    let _ = log.poll();
+    assert_eq!(log.leader_address(), Some(&*working.address.to_string()));
+    assert!(start.elapsed() < Options::default().request_timeout);
 }
