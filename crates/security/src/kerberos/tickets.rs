@@ -153,10 +153,16 @@ fn check_files(settings: &KerberosSettings) -> Result<(Krb5Conf, Proof), String>
 /// A start itself does not wait for DNS, but would get no ticket without it.
 fn check_next_start(settings: &KerberosSettings) -> Result<(), String> {
     let (conf, proof) = check_files(settings)?;
+    // The running process knows the KDC's last address, and its listeners need the result.
+    let tried = match &proof {
+        Proof::Keytab(client, path) => {
+            OwnKeys::of_process(client, path).check_file(&mut Kdc::of(&conf, &client.realm)?)
+        }
+        Proof::Cached(_) => Ok(()),
+    };
     check_any_resolves(&conf.kdcs(proof.realm())?, super::kdc::LOOK_UP_TIMEOUT)
         .map_err(|why| format!("it would find no KDC: {why}"))?;
-    let Proof::Keytab(client, path) = proof else { return Ok(()) };
-    OwnKeys::of_process(&client, &path).check_file(&mut Kdc::of(&conf, &client.realm)?)
+    tried
 }
 
 /// DNS is not asked, because whoever forges its response would choose the server (RFC 4120, 1.3).
