@@ -405,7 +405,8 @@ mod tests {
             stream
         });
         let connection =
-            Connection::connect_to_any("name:1", &[silent, responds], Options::default()).unwrap();
+            Connection::connect_to_any("name:1", &[silent, responds], Options::default(), Ok)
+                .unwrap();
         assert_eq!((connection.address(), connection.at), ("name:1", responds));
         server.join().unwrap();
     }
@@ -416,7 +417,8 @@ mod tests {
         let ((silent, _frozen), closed) = (listen(), listen().0);
         let options = Options { request_timeout: Duration::from_millis(50), ..Options::default() };
         for all in [[silent, closed], [closed, silent]] {
-            let error = Connection::connect_to_any("name:1", &all, options.clone()).unwrap_err();
+            let error =
+                Connection::connect_to_any("name:1", &all, options.clone(), Ok).unwrap_err();
             assert!(matches!(error, ClientError::Timeout { .. }), "{error}");
         }
     }
