@@ -352,6 +352,11 @@ impl Raft {
         // This node gives up a log with topics only for the quorum that the log came from. The other quorum may be the
         // mistake: new voters were formatted with this cluster id, or a backup was restored while this node was down.
         let is_mistake = !self.has_topics || self.match_quorum(other) == QuorumMatch::Same;
+        // A restored log names no former voter, so it cannot recognize them. Until it leads, it has only what the backup has.
+        let is_unused_backup = self.is_about_to_lead_first_time()
+            && self.was_recovered_since(other.leader_epoch)
+            && self.match_quorum(other) == QuorumMatch::Unknown;
+        let is_mistake = is_mistake || is_unused_backup && !mutated!(self, RestoredLeadsAnyway);
         // A node that leads without the only voter leads another quorum, even if both were once voters of the same
         // quorum.
         if !leads || other.leader_id == self.config.node_id.0 || !self.is_only_voter() {

@@ -99,6 +99,8 @@ pub enum Mutant {
     TrustsReturnedLeader,
     /// The only voter takes a failed login or a missing route for an absent quorum.
     LeadsAfterFailedCall,
+    /// A voter that was restored alone leads, although it has found the working quorum.
+    RestoredLeadsAnyway,
     /// A broker learns an epoch that only one voter has.
     TellsBrokersAnyEpoch,
     /// A replica empties its log, and has not saved that this is no loss.

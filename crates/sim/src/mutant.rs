@@ -89,6 +89,7 @@ const IN_RAFT: &[Search<quorate_raft::Mutant>] = {
         (ElectsRestoredLog, 0..300, Some(RestoresOneVoter)),
         (TrustsReturnedLeader, 50..600, Some(FormatsWithOldId)),
         (LeadsAfterFailedCall, 0..100, Some(FormatsAlone)),
+        (RestoredLeadsAnyway, 0..100, Some(RestoresAlone)),
         (TellsBrokersAnyEpoch, 0..300, Some(OpensPort)),
         (TruncatesBeforeSaving, 30..1_000, None),
         (TrustsAnyKnownEndpoint, 0..100, Some(OpensPort)),
