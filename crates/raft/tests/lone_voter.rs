@@ -157,6 +157,7 @@ fn restored_node_waits_for_the_election_of_earlier_voters() {
             state: Some(epoch(RECOVERY_EPOCH_MARGIN)),
             committed: Some(at(10, 4)),
             last_recovery: Some(RECOVERY_EPOCH_MARGIN),
+            has_topics: true,
             ..Setup::default()
         };
         let (mut one, actions) = setup.start();

@@ -56,6 +56,13 @@ impl World {
         let lists_all = self.operator.prng.chance(3, 4);
         let servers = Some(if lists_all { self.options.node_ids().collect() } else { vec![first] });
         self.hosts.get_mut(&first).expect("it exists").setup.servers = servers;
+        if !lists_all {
+            // Its log outgrows theirs meanwhile. The first voter that returns has no other leader.
+            for (id, pause) in others.into_iter().zip([OFF * 3, OFF * 4]) {
+                self.take_down(id, "is down for a while");
+                self.keep_off(id, pause);
+            }
+        }
         // It leads until another voter calls it, and writes records of its own.
         self.operator.recovered = Some(first);
         self.invariants.cluster_mut().beyond_all_rules();
