@@ -20,7 +20,8 @@ impl World {
         use RpcFailure::{Authentication, Disconnected, Timeout, Unreachable};
         let prng = &mut self.operator.prng;
         let failure = *pick(prng, &[Authentication, Disconnected, Timeout, Unreachable]);
-        let length = Duration::from_millis(prng.below(5000));
+        // Without a delay, it may call while the others elect a leader.
+        let length = Duration::from_millis(prng.below(10_000).saturating_sub(5000));
         self.note(
             "op",
             &format!("for {length:?} after a start, calls of c{machine} end with {failure:?}"),
