@@ -348,15 +348,17 @@ impl Raft {
         let has_grown = other.leader_epoch >= self.epoch
             && names_as_voter(other, self.config.local_key())
             && !mutated!(self, IgnoresLaterMembers);
-        let not_needed = works && (self.is_about_to_lead_alone() || has_grown);
+        // Old voters that a recovery removed may be running again. Once the recovered node has led, the brokers follow it.
+        let given_up = self.was_recovered_since(other.leader_epoch);
+        let may_withdraw = if given_up {
+            self.is_about_to_lead_first_time()
+        } else {
+            self.is_about_to_lead_alone()
+        };
+        let not_needed = works && (may_withdraw || has_grown);
         // This node gives up a log with topics only for the quorum that the log came from. The other quorum may be the
         // mistake: new voters were formatted with this cluster id, or a backup was restored while this node was down.
         let is_mistake = !self.has_topics || self.match_quorum(other) == QuorumMatch::Same;
-        // A restored log names no former voter, so it cannot recognize them. Until it leads, it has only what the backup has.
-        let is_unused_backup = self.is_about_to_lead_first_time()
-            && self.was_recovered_since(other.leader_epoch)
-            && self.match_quorum(other) == QuorumMatch::Unknown;
-        let is_mistake = is_mistake || is_unused_backup && !mutated!(self, RestoredLeadsAnyway);
         // A node that leads without the only voter leads another quorum, even if both were once voters of the same
         // quorum.
         if !leads || other.leader_id == self.config.node_id.0 || !self.is_only_voter() {
@@ -370,8 +372,6 @@ impl Raft {
             // That leader has just been elected, and is asked again.
             return;
         }
-        // Old voters that a recovery removed may be running again. By then the brokers follow the recovered node.
-        let given_up = self.was_recovered_since(other.leader_epoch);
         let (leader, epoch) = (other.leader_id, other.leader_epoch);
         let (host, port) = (&call.to.host, call.to.port);
         let voters: Vec<String> =
@@ -384,7 +384,8 @@ impl Raft {
             other.high_watermark,
             self.committed_floor()
         );
-        if is_mistake && (not_needed || !given_up && self.yields_to(other)) {
+        let gives_way = is_mistake && (not_needed || !given_up && self.yields_to(other));
+        if gives_way || self.is_unused_backup() {
             return self.stop(
                 cx,
                 format!(
@@ -398,6 +399,14 @@ impl Raft {
              and run `quorate quorum replace-controller --config FILE` there"
         );
         self.warn_of_other_quorum(cx, NodeId(leader), message);
+    }
+
+    /// A restored log names no former voter, so it cannot recognize its quorum. But it has nothing to lose while it is only a snapshot.
+    fn is_unused_backup(&self) -> bool {
+        self.is_about_to_lead_first_time()
+            && self.was_recovered_since(0)
+            && self.log.start() == self.log.end().offset
+            && !mutated!(self, RestoredLeadsAnyway)
     }
 
     /// The younger quorum yields. Its log is shorter, because each quorum writes at least two records per second.

@@ -157,7 +157,6 @@ fn restored_node_waits_for_the_election_of_earlier_voters() {
             state: Some(epoch(RECOVERY_EPOCH_MARGIN)),
             committed: Some(at(10, 4)),
             last_recovery: Some(RECOVERY_EPOCH_MARGIN),
-            has_topics: true,
             ..Setup::default()
         };
         let (mut one, actions) = setup.start();
@@ -317,4 +316,47 @@ fn waiting_voter_asks_again_where_it_was_refused() {
     });
     assert!(to_two(&one.timeout()).is_some());
     assert_eq!(one.raft.role(), Role::Unattached);
+}
+
+/// Whether a recovered or restored voter stops when it starts in this epoch, and finds that quorum.
+fn stops_for(own_epoch: i32, setup: Setup, other: PeerResponse) -> bool {
+    let (mut one, actions) = Setup {
+        dynamic: true,
+        voters: vec![NodeId(1)],
+        bootstrap_servers: vec![("n2".to_owned(), 9093)],
+        state: Some(epoch(own_epoch)),
+        last_recovery: Some(RECOVERY_EPOCH_MARGIN),
+        has_topics: true,
+        ..setup
+    }
+    .start();
+    one.ignores_describe = true;
+    let (rpc, _) = sent_fetch(&actions).expect("it asks who leads");
+    let rpc = sent_describe(&one.respond(rpc, leads(2, 3))).expect("it asks the leader itself");
+    stops(&one.respond(rpc, other))
+}
+
+#[test]
+fn unused_backup_stops_for_any_leader() {
+    let end = at(10, RECOVERY_EPOCH_MARGIN);
+    for other in [two_voters(5), quorum_of(2, 3, 5), quorum_of(2, end.epoch - 1, 5)] {
+        let log = LogSummary { start: end.offset, end, epoch_starts: Vec::new() };
+        assert!(stops_for(
+            end.epoch,
+            Setup { log, snapshots: vec![end], ..Setup::default() },
+            other.clone()
+        ));
+        assert!(!stops_for(end.epoch, Setup::default(), other), "this log has records");
+    }
+}
+
+#[test]
+fn recovered_voter_that_has_led_does_not_stop_for_former_voters() {
+    for elections in [0, 1] {
+        let setup = Setup { known_voters: [1, 2, 3].map(key).to_vec(), ..Setup::default() };
+        assert_eq!(
+            stops_for(RECOVERY_EPOCH_MARGIN + elections, setup, two_voters(5)),
+            elections == 0
+        );
+    }
 }
