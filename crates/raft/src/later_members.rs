@@ -98,18 +98,20 @@ impl Raft {
 
     /// Whether a controller has committed several voters after the point since which this replica is alone.
     fn is_outgrown_by(&self, other: &PartitionData) -> bool {
-        let told = other.unknown_tags.iter().find(|(tag, _)| *tag == SEVERAL_UNTIL);
-        let until = told.and_then(|(_, bytes)| {
-            let mut bytes = &bytes[..];
-            Some(OffsetAndEpoch {
-                offset: bytes.try_get_i64().ok()?,
-                epoch: bytes.try_get_i32().ok()?,
-            })
-        });
+        let until = several_until(other);
         // Voters that a recovery has left behind may have longer logs, but of earlier epochs.
         until.zip(self.mark.alone_since).is_some_and(|(until, since)| {
             until.offset >= since.offset && until.epoch >= since.epoch.max(self.last_recovery())
         })
+    }
+
+    /// Whether the voters of a controller are from its format, or from before this replica was alone.
+    fn has_earlier_voters(&self, other: &PartitionData) -> bool {
+        let since = self.mark.alone_since.or(self.latest_snapshot());
+        let is_outdated = several_until(other).zip(since).is_some_and(|(until, since)| {
+            until.offset < since.offset && until.epoch <= since.epoch
+        });
+        other.leader_epoch == 0 || is_outdated
     }
 
     /// Whether a leader has been the only voter since an offset after which this replica has committed other voters. Then that
@@ -169,6 +171,7 @@ impl Raft {
         // If they have a leader, this node stops instead (`lone_voter.rs`).
         let is_leaderless = is_outgrown && other.error_code != 0;
         if !(is_leaderless || self.may_have_later_members(now))
+            || !is_outgrown && self.has_earlier_voters(other)
             || !names_as_voter(other, self.config.local_key())
         {
             return false;
@@ -187,4 +190,11 @@ impl Raft {
         }
         true
     }
+}
+
+/// Up to where a controller has committed a set of several voters.
+fn several_until(other: &PartitionData) -> Option<OffsetAndEpoch> {
+    let (_, bytes) = other.unknown_tags.iter().find(|(tag, _)| *tag == SEVERAL_UNTIL)?;
+    let mut bytes = &bytes[..];
+    Some(OffsetAndEpoch { offset: bytes.try_get_i64().ok()?, epoch: bytes.try_get_i32().ok()? })
 }

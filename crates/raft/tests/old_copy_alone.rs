@@ -167,14 +167,7 @@ fn old_copy_does_not_lead_next_to_one_voter_that_knows_better() {
         one.ignores_describe = true;
         let (rpc, _) = sent_fetch(&actions).expect("it asks who leads");
         let actions = one.respond(rpc, leader_named(NodeId(-1), 4));
-        let PeerResponse::DescribeQuorum(mut response) = described_with_known_voters(-1, 4) else {
-            unreachable!()
-        };
-        let partition = &mut response.topics[0].partitions[0];
-        partition.error_code = ErrorCode::NotLeaderOrFollower.code();
-        let until = [&committed.offset.to_be_bytes()[..], &committed.epoch.to_be_bytes()].concat();
-        partition.unknown_tags.insert(20_487, until.into());
-        one.respond(calls(&actions)[0].0, PeerResponse::DescribeQuorum(response));
+        one.respond(calls(&actions)[0].0, without_leader(4, Some(committed)));
         assert_eq!(one.raft.is_leader(), leads, "{committed}");
     }
 }
@@ -186,4 +179,32 @@ fn survivor_that_names_a_dead_leader_is_asked_for_its_voters() {
     let (_, actions) = one.vote(Ask { log: at(500, 4), directory, ..pre_vote(2, 4) });
     respond(&mut one, actions, 1, &[1, 2, 3]);
     assert!(!one.raft.is_leader());
+}
+
+/// The response of a controller that has the voters 1, 2 and 3.
+fn without_leader(epoch: i32, committed: Option<OffsetAndEpoch>) -> PeerResponse {
+    let PeerResponse::DescribeQuorum(mut response) = described_with_known_voters(-1, epoch) else {
+        unreachable!()
+    };
+    let partition = &mut response.topics[0].partitions[0];
+    partition.error_code = ErrorCode::NotLeaderOrFollower.code();
+    if let Some(committed) = committed {
+        let until = [&committed.offset.to_be_bytes()[..], &committed.epoch.to_be_bytes()].concat();
+        partition.unknown_tags.insert(20_487, until.into());
+    }
+    PeerResponse::DescribeQuorum(response)
+}
+
+#[test]
+fn empty_or_removed_voter_does_not_depose_the_only_one() {
+    for (epoch, committed, leads) in
+        [(0, None, true), (2, Some(at(1, 2)), true), (4, Some(at(500, 4)), false)]
+    {
+        let mut one = alone(&[1, 2]);
+        one.ignores_describe = true;
+        let (_, actions) = one.vote(Ask { directory: directory(NodeId(1)), ..pre_vote(2, epoch) });
+        let actions = one.respond(calls(&actions)[0].0, leader_named(NodeId(-1), epoch));
+        one.respond(calls(&actions)[0].0, without_leader(epoch, committed));
+        assert_eq!(one.raft.is_leader(), leads, "epoch {epoch}");
+    }
 }
