@@ -20,6 +20,13 @@ pub fn add(file: &str, source: &str, mutants: &[Mutant]) -> Result<String, Strin
             };
             let index = bodies.iter().position(|it| it.contains(&at));
             let index = index.ok_or_else(|| unfit("is not in the body of a function"))?;
+            if source[..bodies[index].start]
+                .lines()
+                .last()
+                .is_some_and(|it| it.contains("-> impl "))
+            {
+                return Err(unfit("is in a function that returns `impl Trait`"));
+            }
             let copy = copies.entry(index).or_default().entry(fault);
             let copy = copy.or_insert_with(|| source[bodies[index].clone()].to_owned());
             if copy.matches(fixed).count() != 1 {
@@ -98,5 +105,7 @@ mod tests {
         for edits in ["- four\n+", "- e(\n+", "- MAX\n+", "- one(t\n+\n- two\n+"] {
             assert!(with(edits).is_err(), "{edits}");
         }
+        let mutants = parse("fault x\ntest t\nfile f\n- one\n+ 1").unwrap();
+        assert!(add("f", "fn a() -> impl A {\n    one\n}\n", &mutants).is_err());
     }
 }
