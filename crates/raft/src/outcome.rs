@@ -21,6 +21,9 @@ impl Raft {
         let responded = !matches!(result, Err(Timeout | Disconnected | Refused | Unreachable));
         self.peers.note_response(&call.to, responded);
         self.note_last_response(&call, &result);
+        if result.as_ref().is_err_and(|it| *it != RpcFailure::UnsupportedVersion) {
+            self.as_follower().was_out_of_reach(call.to.node);
+        }
         match call.purpose {
             Purpose::PreVote | Purpose::Vote => {
                 self.as_candidate().handle_vote_response(cx, &call, result)
@@ -81,9 +84,6 @@ impl Raft {
         call: &Outstanding,
         result: &Result<PeerResponse, RpcFailure>,
     ) {
-        if result.as_ref().is_err_and(|it| *it != RpcFailure::UnsupportedVersion) {
-            self.as_follower().was_out_of_reach(call.to.node);
-        }
         match result {
             Ok(response) => {
                 let why = match error_of(response) {

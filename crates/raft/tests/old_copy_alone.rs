@@ -201,8 +201,9 @@ fn empty_or_removed_voter_does_not_depose_the_only_one() {
         [(0, None, true), (2, Some(at(1, 2)), true), (4, Some(at(500, 4)), false)]
     {
         let mut one = alone(&[1, 2]);
+        one.ms += 1000;
         one.ignores_describe = true;
-        let (_, actions) = one.vote(Ask { directory: directory(NodeId(1)), ..pre_vote(2, epoch) });
+        let (_, actions) = one.vote(Ask { directory: directory(NodeId(1)), ..pre_vote(2, 4) });
         let actions = one.respond(calls(&actions)[0].0, leader_named(NodeId(-1), epoch));
         one.respond(calls(&actions)[0].0, without_leader(epoch, committed));
         assert_eq!(one.raft.is_leader(), leads, "epoch {epoch}");
