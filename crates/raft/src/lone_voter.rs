@@ -60,10 +60,14 @@ impl Raft {
     /// Addresses of other controllers in this node's own configuration.
     pub(crate) fn configured_others(&self) -> Vec<PeerAddress> {
         let local = &self.config.listeners;
-        let listed = self.config.bootstrap_servers.iter();
-        listed
-            .filter(|(host, port)| !local.iter().any(|e| e.host == *host && e.port == *port))
-            .map(|(host, port)| PeerAddress { node: None, host: host.clone(), port: *port })
+        // The list of voters may stay in the file after an upgrade to kraft.version 1.
+        let voters =
+            self.config.static_voters.iter().flatten().filter(|it| it.0 != self.config.node_id);
+        let servers = self.config.bootstrap_servers.iter().map(|(host, port)| (host, *port));
+        servers
+            .chain(voters.map(|(_, host, port)| (host, *port)))
+            .filter(|(host, port)| !local.iter().any(|e| e.host == **host && e.port == *port))
+            .map(|(host, port)| PeerAddress { node: None, host: host.clone(), port })
             .collect()
     }
 

@@ -360,3 +360,12 @@ fn recovered_voter_that_has_led_does_not_stop_for_former_voters() {
         );
     }
 }
+
+#[test]
+fn only_voter_asks_the_voters_of_its_former_static_list() {
+    let former_list = Some(vec![NodeId(1), NodeId(2)]);
+    let (one, actions) =
+        Setup { dynamic: true, voters: vec![NodeId(1)], former_list, ..Setup::default() }.start();
+    assert_eq!(one.raft.role(), Role::Unattached);
+    assert_eq!(Vec::from_iter(calls(&actions).into_iter().map(|it| it.1)), ["n2"]);
+}

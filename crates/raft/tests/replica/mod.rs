@@ -74,6 +74,8 @@ pub struct Setup {
     pub fetch_max_bytes: u32,
     /// kraft.version 1: the voters are in the log, not in the configuration.
     pub dynamic: bool,
+    /// `controller.quorum.voters` in a dynamic quorum.
+    pub former_list: Option<Vec<NodeId>>,
     pub auto_join: bool,
     pub bootstrap_servers: Vec<(String, u16)>,
     /// The advertised host of CONTROLLER.
@@ -106,6 +108,7 @@ impl Default for Setup {
             is_controller: true,
             fetch_max_bytes: 1024 * 1024,
             dynamic: false,
+            former_list: None,
             auto_join: false,
             bootstrap_servers: Vec::new(),
             host: "n1",
@@ -138,10 +141,10 @@ impl Setup {
             voters.push((Some(1), VoterSet::new(self.voters.iter().map(|id| voter(*id)))));
             voters.extend(self.later_voters);
             kraft_versions.push((Some(0), 1));
-        } else {
-            let address = |id: &NodeId| (*id, format!("n{id}"), 9093);
-            config.static_voters = Some(self.voters.iter().map(address).collect());
         }
+        let listed = if self.dynamic { self.former_list } else { Some(self.voters) };
+        config.static_voters =
+            listed.map(|ids| ids.iter().map(|id| (*id, format!("n{id}"), 9093)).collect());
         config.listeners = vec![Endpoint { host: self.host.to_owned(), ..endpoint(NodeId(1)) }];
         config.listeners.extend(self.more_listeners);
         config.bootstrap_servers = self.bootstrap_servers;
