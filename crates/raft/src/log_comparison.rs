@@ -529,7 +529,9 @@ impl AsFollower<'_> {
         let begins_again = match_quorum != QuorumMatch::Same && may_give_up;
         if let Some(state) = self.state_mut() {
             state.leader_is_known_voter = true;
-            state.fetch_deadline = deadline;
+            if !std::mem::replace(&mut state.was_identified, true) {
+                state.fetch_deadline = deadline;
+            }
             if begins_again && state.snapshot_offered {
                 // Nothing shows that its log continues this one. A leader with a snapshot never shows its first batch, even if
                 // it still has it.

@@ -112,6 +112,8 @@ pub(crate) struct Follower {
     pub compare_from_end: bool,
     /// The leader belongs to this replica's quorum (`same_quorum.rs`).
     pub leader_is_known_voter: bool,
+    /// It has shown that before. Only the first time renews the fetch timeout, so a leader whose fetches all fail is given up.
+    pub was_identified: bool,
     /// The leader has responded to the question for its voters' directories.
     pub has_named_voters: bool,
     /// The leader's log may not be that of the quorum that this replica has founded (`founder.rs`).

@@ -306,6 +306,7 @@ impl Raft {
             },
             snapshot_offered: false,
             leader_is_known_voter: false,
+            was_identified: false,
             has_named_voters: false,
             is_doubted: false,
             last_recovery: None,

@@ -324,6 +324,11 @@ fn former() -> Voter {
     Voter { key, ..voter(1) }
 }
 
+fn voters_at(offset: i64, voters: &[Voter]) -> Bytes {
+    let records = [ControlRecord::Voters(voters.iter().map(Into::into).collect())];
+    encode_control_batch(offset, 5, 1_700_000_000_000, &records)
+}
+
 fn joining(voters: &[Voter]) -> Following {
     let mut joining = Following::start(Setup { auto_join: true, ..in_log(&[2, 3].map(NodeId)) });
     let set: Vec<Voter> = voters.to_vec();
@@ -334,8 +339,7 @@ fn joining(voters: &[Voter]) -> Following {
 impl Following {
     fn change(&mut self, voters: &[Voter]) {
         let end = self.replica.raft.log_end().offset;
-        let records = [ControlRecord::Voters(voters.iter().map(Into::into).collect())];
-        self.respond_to_fetch(encode_control_batch(end, 5, 1_700_000_000_000, &records));
+        self.respond_to_fetch(voters_at(end, voters));
         let actions = self.replica.synced();
         self.take(&actions);
         // The commit follows.
@@ -411,6 +415,11 @@ fn auto_join_retries_until_controller_is_voter() {
                     let actions = observer.replica.timeout();
                     observer.take(&actions);
                 }
+                // It compares logs after the failed call.
+                observer.respond_to_fetch(voters_at(
+                    observer.replica.raft.log_end().offset - 1,
+                    &[voter(2), voter(3)],
+                ));
             }
         }
         assert!(observer.fetch.is_some(), "it keeps fetching");

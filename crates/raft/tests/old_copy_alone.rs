@@ -200,8 +200,7 @@ fn empty_or_removed_voter_does_not_depose_the_only_one() {
     for (epoch, committed, leads) in
         [(0, None, true), (2, Some(at(1, 2)), true), (4, Some(at(500, 4)), false)]
     {
-        let mut one = alone(&[1, 2]);
-        one.ms += 1000;
+        let mut one = alone(&[1, 2, 3]);
         one.ignores_describe = true;
         let (_, actions) = one.vote(Ask { directory: directory(NodeId(1)), ..pre_vote(2, 4) });
         let actions = one.respond(calls(&actions)[0].0, leader_named(NodeId(-1), epoch));

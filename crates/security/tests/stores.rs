@@ -185,11 +185,14 @@ fn untrusted_and_wrong_names_are_rejected() {
 }
 
 /// A node that trusts its own root. Its chain has that many levels of authorities, with `width` authorities of one name in each.
-fn with_chain(home: &std::path::Path, levels: usize, width: usize) -> TlsSettings {
+/// Levels after the first `names` repeat the last name.
+fn with_chain(home: &std::path::Path, levels: usize, width: usize, names: usize) -> TlsSettings {
     let authority = |level: usize| {
         let mut params = CertificateParams::new([]).unwrap();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        params.distinguished_name.push(DnType::CommonName, format!("{width} at level {level}"));
+        params
+            .distinguished_name
+            .push(DnType::CommonName, format!("{width} at level {}", level.min(names)));
         params
     };
     let key = || KeyPair::generate().unwrap();
@@ -219,7 +222,7 @@ fn with_chain(home: &std::path::Path, levels: usize, width: usize) -> TlsSetting
 #[test]
 fn chain_with_many_paths_is_refused_at_once() {
     let home = tempfile::tempdir().unwrap();
-    let (node, stranger) = (with_chain(home.path(), 4, 2), with_chain(home.path(), 6, 5));
+    let (node, stranger) = (with_chain(home.path(), 4, 2, 4), with_chain(home.path(), 2, 15, 1));
     handshake(&node, &node, "localhost").expect("a long chain with cross-signed authorities");
     let stranger = TlsSettings { trust: node.trust.clone(), ..stranger };
     for (server, client, side) in [(&node, &stranger, "server"), (&stranger, &node, "client")] {
@@ -352,7 +355,7 @@ fn keys_count_only_for_their_usage() {
 fn padded_chain_is_refused() {
     let home = tempfile::tempdir().unwrap();
     for (count, size) in [(1000, 1), (8, 2000)] {
-        let node = with_chain(home.path(), 1, 1);
+        let node = with_chain(home.path(), 1, 1, 1);
         let file = home.path().join("keys-1.pem");
         let padding = format!(
             "-----BEGIN CERTIFICATE-----\n{}-----END CERTIFICATE-----\n",
