@@ -23,9 +23,9 @@ pub fn add(file: &str, source: &str, mutants: &[Mutant]) -> Result<String, Strin
             if source[..bodies[index].start]
                 .lines()
                 .last()
-                .is_some_and(|it| it.contains("-> impl "))
+                .is_some_and(|it| it.contains("-> impl Fn"))
             {
-                return Err(unfit("is in a function that returns `impl Trait`"));
+                return Err(unfit("is in a function that returns a closure"));
             }
             let copy = copies.entry(index).or_default().entry(fault);
             let copy = copy.or_insert_with(|| source[bodies[index].clone()].to_owned());
@@ -106,6 +106,6 @@ mod tests {
             assert!(with(edits).is_err(), "{edits}");
         }
         let mutants = parse("fault x\ntest t\nfile f\n- one\n+ 1").unwrap();
-        assert!(add("f", "fn a() -> impl A {\n    one\n}\n", &mutants).is_err());
+        assert!(add("f", "fn a() -> impl Fn() {\n    one\n}\n", &mutants).is_err());
     }
 }
