@@ -327,12 +327,6 @@ impl AsFollower<'_> {
         }
     }
 
-    /// A call to the leader failed, and no other node is known to lead.
-    pub(crate) fn leader_call_failed(&mut self, cx: &mut Cx, call: &Outstanding) {
-        self.peers_mut().failed(&call.to, cx.now.time);
-        self.was_out_of_reach(call.to.node);
-    }
-
     pub(crate) fn handle_fetch_response(
         &mut self,
         cx: &mut Cx,
@@ -342,7 +336,7 @@ impl AsFollower<'_> {
         let response = match result {
             Ok(PeerResponse::Fetch(response)) if response.error_code == 0 => response,
             Err(RpcFailure::Disconnected | RpcFailure::Refused | RpcFailure::Unreachable) => {
-                self.leader_call_failed(cx, call);
+                self.peers_mut().failed(&call.to, cx.now.time);
                 if let Some(node) = call.to.node {
                     self.peer_down(cx, node);
                 }
