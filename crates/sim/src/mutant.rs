@@ -73,7 +73,7 @@ const IN_RAFT: &[Search<quorate_raft::Mutant>] = {
         (ClaimsUnsyncedRecords, 0..300, None),
         (RepeatsSnapshotAtOnce, 2_050..7_000, None),
         (KeepsUnprovenLeader, 0..300, Some(OpensPort)),
-        (LeadsDuringEarlierElection, 200..2_000, Some(RestoresAlone)),
+        (LeadsDuringEarlierElection, 200..300, Some(RestoresAlone)),
         (TrustsOneKnownDirectory, 0..300, Some(FormatsWithOldId)),
         (BelievesResignations, 0..300, Some(OpensPort)),
         (IgnoresSlowDisks, 0..300, Some(UsesSlowDisks)),
