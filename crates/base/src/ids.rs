@@ -153,7 +153,7 @@ pub struct CommittedMark {
     pub last_recovery: Option<Epoch>,
     /// Each of these voters has acknowledged the committed records below this offset, and may have acknowledged more.
     pub acknowledged: BTreeMap<NodeId, Offset>,
-    /// This node is the only voter of a dynamic quorum, and the voters have not changed after this point of its log.
+    /// This node is the only voter of its quorum, and the voters have not changed after this point of its log.
     pub alone_since: Option<OffsetAndEpoch>,
     /// The last epoch in the log when Quorate took it over from Kafka.
     pub taken_over_in: Option<Epoch>,
@@ -170,6 +170,17 @@ pub struct VoteLimits {
     pub voters_outdated: bool,
     /// The current voters of a static quorum, which may differ from the configured ones.
     pub static_voters: Vec<NodeId>,
+}
+
+/// A log that a tool has written, and that no other node and no client has used since. Nobody relies on it yet, so its node can still
+/// give way if the tool was run by mistake.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum UnusedLog {
+    /// `quorate recover` has written it.
+    Recovered,
+    /// `quorate restore` has written it. The backup still has all its metadata.
+    Restored,
 }
 
 impl CommittedMark {

@@ -529,6 +529,7 @@ fn write(
     let state = ElectionState {
         epoch: restored.id.epoch,
         voters: static_voters,
+        unused: Some(quorate_base::UnusedLog::Restored),
         ..ElectionState::default()
     };
     VoteStore::new(disk.clone(), root, &metadata).save(&state, version)?;

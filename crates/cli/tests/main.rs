@@ -44,6 +44,7 @@ mod storage;
 mod two_listeners;
 mod typing_errors;
 mod undo;
+mod unused_recovery;
 mod unwritable;
 mod verify;
 mod what_if;

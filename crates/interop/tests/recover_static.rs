@@ -2,7 +2,8 @@
 //! mistake is undone.
 
 use quorate_interop::{
-    Controller, DEADLINE, Failure, Quorum, TestResult, ToolOutput, ensure, wait_for,
+    Controller, DEADLINE, Failure, HeartbeatingBrokers, Quorum, TestResult, ToolOutput, ensure,
+    wait_for,
 };
 use std::fs;
 
@@ -84,6 +85,11 @@ fn mistaken_recovery_is_undone_by_the_other_voters() -> TestResult<()> {
     // If the others ran already, they would elect a leader, and the recovered node would stop by itself.
     quorum.controller(FIRST).start()?;
     quorum.await_leader_where("it leads alone", |_, seen| seen.current_voters.len() == 1)?;
+    // Until a broker has used it, it would still give way.
+    let address = quorum.addresses()[&FIRST].clone();
+    wait_for("a broker registers", DEADLINE, || {
+        HeartbeatingBrokers::start(&address, std::slice::from_ref(&address), quorum.cluster_id, 1)
+    })?;
     for id in &all[1..] {
         quorum.controller(*id).start()?;
     }

@@ -22,6 +22,7 @@ impl VoteFiles {
             recovering: state.recovering,
             votes_lost: state.votes_lost,
             voters_outdated: state.voters_outdated,
+            unused: state.unused,
         };
         self.0.save(&state, version)
     }
@@ -44,5 +45,6 @@ pub(crate) fn saved_election_state(
         recovering: election.recovering,
         votes_lost: election.votes_lost,
         voters_outdated: election.voters_outdated,
+        unused: election.unused,
     })
 }

@@ -7,8 +7,8 @@ use crate::registration::Registration;
 use crate::tail::LogTail;
 use quorate_base::{Epoch, NodeId, Now, Offset, OffsetAndEpoch, Time};
 use quorate_controller::{
-    Action as ControllerAction, Controller, Event as ControllerEvent, Handler, OwnLogin, ReadView,
-    RequestContext, handler,
+    Action as ControllerAction, Controller, Effect, Event as ControllerEvent, Handler, OwnLogin,
+    ReadView, RequestContext, effect, handler,
 };
 use quorate_metadata::Image;
 use quorate_protocol::batch::encode_data_batch;
@@ -303,6 +303,12 @@ impl Node {
         // Peers send ApiVersions to each other, but the response is about the whole node.
         if handler(&request) != Handler::Raft {
             self.note_forwarded_change(token, &context, &request);
+            // A standby may still take this node for its leader from before the recovery.
+            let is_use = effect(&request) != Effect::Nothing
+                && !matches!(request, ControllerRequest::ControllerRegistration(_));
+            if is_use && self.raft.is_unused() && self.is_active() {
+                self.step_raft(now, RaftEvent::ChangeRequested);
+            }
             return self.step_controller(now, ControllerEvent::Request { token, context, request });
         }
         if let Some(response) = self.admit(now.time, &context, &request) {

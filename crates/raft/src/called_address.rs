@@ -61,6 +61,8 @@ impl AsFollower<'_> {
             state.was_away = true;
         } else if state.leader_log == LeaderLog::Same {
             state.compare_again(until);
+        } else {
+            state.leader_is_known_voter = false;
         }
     }
 

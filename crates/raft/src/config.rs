@@ -178,4 +178,6 @@ pub struct ElectionState {
     /// True while a recovering replica fetches a log that may lack later changes of the voters. Only Quorate's own vote file
     /// has this field.
     pub voters_outdated: bool,
+    /// Set from a recovery or a restore until the log is used (`unused_log.rs`). Only Quorate's own vote file has this field.
+    pub unused: Option<quorate_base::UnusedLog>,
 }

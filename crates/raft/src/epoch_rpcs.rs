@@ -230,7 +230,9 @@ impl Raft {
             Err((error, _)) => return Some(error),
         };
         self.note_later_member(cx, epoch, partition.voter_directory_id);
-        let is_me = !self.is_about_to_lead_alone()
+        self.note_fellow_voter(leader, epoch);
+        let is_me = !self.is_looking_before_leading()
+            && !self.spares_earlier_leader(epoch)
             && self.is_me(NodeId::known(request.voter_id), partition.voter_directory_id)
             && !self.is_of_stranger(leader, epoch, partition.voter_directory_id)
             && !self.rules_out_a_leader_in(epoch);
@@ -340,7 +342,7 @@ impl Raft {
         partition: &end_request::PartitionData,
     ) -> Option<ErrorCode> {
         let (leader, epoch) = (NodeId(partition.leader_id), partition.leader_epoch);
-        if self.is_of_other_quorum(leader, epoch) {
+        if self.is_of_other_quorum(leader, epoch) || self.spares_earlier_leader(epoch) {
             return Some(ErrorCode::InvalidVoterKey);
         }
         if let Some(error) = self.validate_leader(cx, leader, epoch) {

@@ -162,6 +162,9 @@ impl AsLeader<'_> {
         let mut decision = self.decide_fetch(&requested);
         if let Some(replica) = requested.replica {
             self.report_other_attempt(cx, replica, &requested);
+            if !matches!(decision, Decision::Refuse(_)) {
+                self.note_use(cx);
+            }
             if requested.without_pass == Some(replica.id) {
                 self.note_wanted_pass(cx, replica);
             }

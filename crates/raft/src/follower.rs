@@ -7,7 +7,7 @@ use crate::peers::{Outstanding, Purpose};
 use crate::raft::{Cx, Raft};
 use crate::responses::TOPIC;
 use crate::role::{Follower, RoleState};
-use crate::{LogBatch, PeerAddress, PeerRequest, PeerResponse, RpcFailure};
+use crate::{LogBatch, PeerRequest, PeerResponse, RpcFailure};
 use bytes::Bytes;
 use quorate_base::{Epoch, NodeId, Offset, OffsetAndEpoch, Time, Uuid};
 use quorate_protocol::batch::batches;
@@ -41,7 +41,8 @@ impl AsUnattached<'_> {
             }
             return;
         }
-        if may_stand && due {
+        let waits = self.waits_with_several_voters() && !self.lone_voter_may_lead(cx);
+        if may_stand && due && !waits {
             self.become_prospective(cx, None, ElectionReason::NoLeader);
             return self.poll(cx);
         }
@@ -78,34 +79,6 @@ impl Raft {
     /// True for a voter that is neither replacing its log nor shutting down.
     pub(crate) fn can_start_election(&self) -> bool {
         self.can_be_elected() && self.installing.is_none() && self.shutdown_deadline.is_none()
-    }
-
-    /// All nodes that may know the leader: the voters, then the bootstrap servers.
-    pub(crate) fn discovery_addresses(&self) -> Vec<PeerAddress> {
-        let voters = self.other_voters();
-        let mut places: Vec<PeerAddress> =
-            voters.iter().filter_map(|key| self.voter_address(key.id)).collect();
-        for (host, port) in &self.config.bootstrap_servers {
-            let known = places.iter().any(|p| p.host == *host && p.port == *port);
-            let own = self.config.listeners.iter().any(|e| e.host == *host && e.port == *port);
-            if !known && !own {
-                places.push(PeerAddress { node: None, host: host.clone(), port: *port });
-            }
-        }
-        places
-    }
-
-    /// Whether no other voter responds, and the configuration has more addresses. The voters may have changed. Only an
-    /// unattached replica calls those addresses, so it needs time between two pre-votes.
-    pub(crate) fn only_bootstrap_servers_are_left(&self) -> bool {
-        let (voters, servers): (Vec<_>, Vec<_>) =
-            self.discovery_addresses().into_iter().partition(|it| it.node.is_some());
-        !servers.is_empty() && voters.iter().all(|it| self.peers.is_silent(it))
-    }
-
-    /// Whether a controller that this replica knows has this address.
-    pub(crate) fn is_known_address(&self, host: &str, port: u16) -> bool {
-        self.discovery_addresses().iter().any(|it| (it.host.as_str(), it.port) == (host, port))
     }
 
     /// A fetch under this replica's id (`named`), or an anonymous one, which the leader does not count as an

@@ -128,6 +128,7 @@ impl AsLeader<'_> {
         fn apply_control(offset: Offset, record: &ControlRecord);
         fn commit(cx: &mut Cx, offset: Offset);
         fn poll_lone_leader(cx: &mut Cx);
+        fn note_use(cx: &mut Cx);
         fn report_other_cluster(cx: &mut Cx, from: Option<NodeId>, cluster_id: Option<&KStr>);
         fn warn_once_a_minute(cx: &mut Cx, node: NodeId, why: String);
         fn enter_resigned(cx: &mut Cx, successors: Vec<ReplicaKey>);

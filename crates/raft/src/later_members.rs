@@ -12,6 +12,7 @@
 use crate::mutant::mutated;
 use crate::peers::Outstanding;
 use crate::raft::{Cx, Raft};
+use crate::role::RoleState;
 use crate::same_quorum::names_as_voter;
 use bytes::{Buf, Bytes};
 use quorate_base::{Epoch, NodeId, Offset, OffsetAndEpoch, Time, Uuid};
@@ -75,11 +76,26 @@ impl Raft {
     /// Remembers since when this replica is the only voter. That is saved with the committed offset, because a snapshot does not
     /// show it.
     pub(crate) fn note_alone_since(&mut self) {
-        let end = self.history.last_change().filter(|_| self.is_only_voter()).map(|it| it + 1);
-        self.mark.alone_since = end.and_then(|offset| {
-            let epoch = || Some(OffsetAndEpoch { offset, epoch: self.log.epoch_before(offset)? });
-            self.mark.alone_since.or_else(epoch)
-        });
+        self.mark.alone_since = match self.is_only_voter() {
+            true => self.mark.alone_since.or_else(|| self.first_point_alone()),
+            false => None,
+        };
+    }
+
+    /// The earliest point of the log that is known to come after the last change of the voters.
+    fn first_point_alone(&self) -> Option<OffsetAndEpoch> {
+        let after = |record: Offset| {
+            let offset = record + 1;
+            Some(OffsetAndEpoch { offset, epoch: self.log.epoch_before(offset)? })
+        };
+        match (self.history.last_change(), &self.role) {
+            (Some(change), _) => after(change).or(self.latest_snapshot()),
+            // Static voters are in no record of their own. But a leader's first record names them.
+            (None, RoleState::Leader(state)) if !mutated!(self, StaticVoterHidesAge) => {
+                after(state.start_offset)
+            }
+            (None, _) => None,
+        }
     }
 
     /// Adds the tagged field that says since when this replica is alone, or until when it was not.
@@ -107,10 +123,10 @@ impl Raft {
 
     /// Whether the voters of a controller are from its format, or from before this replica was alone.
     fn has_earlier_voters(&self, other: &PartitionData) -> bool {
-        let since = self.mark.alone_since.or(self.latest_snapshot());
-        let is_outdated = several_until(other).zip(since).is_some_and(|(until, since)| {
-            until.offset < since.offset && until.epoch <= since.epoch
-        });
+        let is_outdated =
+            several_until(other).zip(self.mark.alone_since).is_some_and(|(until, since)| {
+                until.offset < since.offset && until.epoch <= since.epoch
+            });
         other.leader_epoch == 0 || is_outdated
     }
 
@@ -120,8 +136,12 @@ impl Raft {
         let told = described.unknown_tags.iter().find(|(tag, _)| *tag == ALONE_SINCE);
         let since = told.and_then(|(_, it)| Some(Offset::from_be_bytes(it[..].try_into().ok()?)));
         let floor = self.committed_floor();
+        let committed_voters = match self.kraft_version() {
+            0 => self.current_list().len(),
+            _ => self.history.at(floor).len(),
+        };
         since.is_some_and(|it| it <= floor)
-            && self.history.at(floor).len() > 1
+            && committed_voters > 1
             && !mutated!(self, TrustsOldLoneVoter)
     }
 

@@ -108,9 +108,7 @@ impl Raft {
 
     /// A peer names a leader with this node's id. Shortly after a restart, that is just outdated information.
     pub(crate) fn note_leading_namesake(&mut self, cx: &Cx, endpoints: &[Endpoint]) {
-        let is_own = |it: &Endpoint| {
-            self.config.listeners.iter().any(|own| (&own.host, own.port) == (&it.host, it.port))
-        };
+        let is_own = |it: &Endpoint| self.is_own_address(&it.host, it.port);
         if let Some(other) = endpoints.first().filter(|_| !endpoints.iter().any(is_own)) {
             self.leaderless.namesake = Some((cx.now.time, other.clone()));
         }

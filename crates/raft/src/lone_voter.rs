@@ -1,6 +1,9 @@
 //! The only voter of a quorum leads without an election. If its directory was formatted as a new quorum by mistake, one
 //! cluster has two leaders. So it looks for another quorum at the addresses in its own configuration, and stops if it
 //! finds one. No incoming request can make it stop, because any process that reaches the port could send one.
+//!
+//! Voters that were just recovered or restored look in the same way, even if there are several (`unused_log.rs`). `other_quorum.rs`
+//! decides whether the node stops.
 
 use crate::follower::only_partition;
 use crate::later_members::LaterMembers;
@@ -8,10 +11,9 @@ use crate::mutant::mutated;
 use crate::peers::{Outstanding, Purpose};
 use crate::raft::{Cx, Raft};
 use crate::role::RoleState;
-use crate::same_quorum::{QuorumMatch, describe_request, described_partition, names_as_voter};
+use crate::same_quorum::{describe_request, described_partition};
 use crate::{Endpoint, PeerAddress, PeerResponse, RpcFailure};
 use quorate_base::{Epoch, Incident, NodeId, OffsetAndEpoch, Time};
-use quorate_protocol::messages::describe_quorum_response::PartitionData;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -33,6 +35,8 @@ pub(crate) struct LoneVoter {
     /// `lead_at` has come.
     open: BTreeSet<PeerAddress>,
     lead_at: Time,
+    /// One of several voters has ended its search.
+    pub has_looked: bool,
     /// Whether `lead_at` includes [`EARLIER_ELECTION`].
     waits_for_election: bool,
     pub later_members: LaterMembers,
@@ -57,24 +61,11 @@ impl LoneVoter {
 }
 
 impl Raft {
-    /// Addresses of other controllers in this node's own configuration.
-    pub(crate) fn configured_others(&self) -> Vec<PeerAddress> {
-        let local = &self.config.listeners;
-        // The list of voters may stay in the file after an upgrade to kraft.version 1.
-        let voters =
-            self.config.static_voters.iter().flatten().filter(|it| it.0 != self.config.node_id);
-        let servers = self.config.bootstrap_servers.iter().map(|(host, port)| (host, *port));
-        servers
-            .chain(voters.map(|(_, host, port)| (host, *port)))
-            .filter(|(host, port)| !local.iter().any(|e| e.host == **host && e.port == *port))
-            .map(|(host, port)| PeerAddress { node: None, host: host.clone(), port })
-            .collect()
-    }
-
     pub(crate) fn new_lone_voter(&self, now: Time) -> LoneVoter {
         LoneVoter {
             open: self.configured_others().into_iter().collect(),
             lead_at: now + self.config.request_timeout.max(FIRST_LOOK),
+            has_looked: false,
             waits_for_election: false,
             later_members: LaterMembers::default(),
             ask_all_at: now + LOOK_AT_MOST,
@@ -85,9 +76,10 @@ impl Raft {
         }
     }
 
-    /// Whether the only voter may lead: the other configured controllers have responded, or had enough time to respond.
+    /// Whether this voter may lead: the other configured controllers have responded, or had enough time to respond.
     pub(crate) fn lone_voter_may_lead(&mut self, cx: &mut Cx) -> bool {
         let may_lead = self.has_looked_enough(cx);
+        self.lone_voter.has_looked |= may_lead;
         if !may_lead && cx.now.time >= self.lone_voter.ask_all_at {
             // A controller that has refused the call may have started since.
             self.lone_voter.ask_all_at = cx.now.time + LOOK_AT_MOST;
@@ -118,10 +110,10 @@ impl Raft {
         }
         self.lone_voter.open.is_empty()
             && !self.lone_voter.waits_for_election
-            && !self.is_looking_for_other_quorum()
+            && !self.has_open_questions()
     }
 
-    fn is_looking_for_other_quorum(&self) -> bool {
+    fn has_open_questions(&self) -> bool {
         let looks = [Purpose::FindOtherLeader, Purpose::DescribeOtherLeader];
         looks.iter().any(|purpose| self.peers.outstanding(*purpose).is_some())
     }
@@ -151,14 +143,14 @@ impl Raft {
     }
 
     pub(crate) fn lone_voter_timeout(&self) -> Option<(Time, &'static str)> {
-        if !self.is_only_voter() {
+        if !self.looks_for_other_quorum() {
             return None;
         }
         match self.role {
             RoleState::Leader(_) if !self.configured_others().is_empty() => {
                 Some((self.lone_voter.look_at, "look for another quorum of this cluster"))
             }
-            RoleState::Unattached(_) if self.can_start_election() => {
+            RoleState::Unattached(_) if self.can_start_election() || !self.is_only_voter() => {
                 let at = self.lone_voter.lead_at.max(self.lone_voter.later_members.outdated_until);
                 Some((
                     at.min(self.lone_voter.ask_all_at),
@@ -169,16 +161,20 @@ impl Raft {
         }
     }
 
-    /// Whether this replica is the only voter and has not led yet in this process. It may still find another quorum,
-    /// which must not learn an epoch from it until then.
-    pub(crate) fn is_about_to_lead_alone(&self) -> bool {
-        let waits = matches!(self.role, RoleState::Unattached(_)) && self.is_only_voter();
+    /// Whether this replica asks the configured controllers for another quorum, now or from time to time.
+    pub(crate) fn looks_for_other_quorum(&self) -> bool {
+        self.is_only_voter() || self.waits_with_several_voters()
+    }
+
+    /// Whether it does so before it leads. It may still find another quorum, which must not learn an epoch from it until then.
+    pub(crate) fn is_looking_before_leading(&self) -> bool {
+        let waits = matches!(self.role, RoleState::Unattached(_)) && self.looks_for_other_quorum();
         waits && !self.configured_others().is_empty() && !mutated!(self, LearnsFromStrangers)
     }
 
-    /// The same, and this replica has not led since its log was recovered or restored.
-    pub(crate) fn is_about_to_lead_first_time(&self) -> bool {
-        self.is_about_to_lead_alone() && self.epoch == self.last_recovery()
+    /// The same, and nobody has used this log since it was recovered or restored.
+    pub(crate) fn is_looking_for_earlier_voters(&self) -> bool {
+        self.is_unused() && self.is_looking_before_leading()
     }
 
     /// Whether a request comes from another quorum than the one in which this replica is the only voter. A sender that
@@ -204,7 +200,9 @@ impl Raft {
         epoch: Epoch,
         endpoints: &[Endpoint],
     ) {
-        if !self.is_of_other_quorum(id, epoch) && !self.rules_out_a_leader_in(epoch) {
+        let is_earlier = self.is_only_voter() && self.spares_earlier_leader(epoch);
+        if !is_earlier && !self.is_of_other_quorum(id, epoch) && !self.rules_out_a_leader_in(epoch)
+        {
             return;
         }
         let now = cx.now.time;
@@ -256,7 +254,7 @@ impl Raft {
         };
         let Some(partition) = only_partition(&response) else { return };
         let leader = partition.current_leader.leader_id;
-        if !self.is_only_voter() {
+        if !self.looks_for_other_quorum() {
             return;
         }
         // If this node's lost disk was the leader, the others still name it.
@@ -264,17 +262,20 @@ impl Raft {
         self.wait_for_existing_quorum(cx, &call.to, partition.current_leader.leader_epoch);
         let endpoint = response.node_endpoints.iter().find(|e| e.node_id == leader);
         let to = match endpoint.map(|e| (e.host.to_string(), u16::try_from(e.port))) {
-            _ if leader < 0 || leader == self.config.node_id.0 => None,
+            _ if leader < 0 => None,
+            Some((host, Ok(port))) if self.is_own_address(&host, port) => None,
             Some((host, Ok(port))) => Some(PeerAddress { node: Some(NodeId(leader)), host, port }),
             // Before version 17 a response contains no addresses. The leader itself may have responded.
             _ => Some(call.to.clone()),
         };
         // Before it leads, a node with a history asks whether that is an old copy. A voter without a majority still names its last
         // leader, so it is asked itself too.
-        let may_be_old = self.is_about_to_lead_alone() && self.mark.alone_since.is_some();
+        let may_be_old = self.is_looking_before_leading() && self.mark.alone_since.is_some();
         let is_asked =
             to.as_ref().is_some_and(|it| (&it.host, it.port) == (&call.to.host, call.to.port));
         let needs_voters = may_be_old || self.may_have_later_members(cx.now.time);
+        // A leader with this node's id may advertise this node's address too.
+        let needs_voters = needs_voters || leader == self.config.node_id.0;
         let witness = (needs_voters && !is_asked).then(|| call.to.clone());
         for to in to.into_iter().chain(witness) {
             self.send(cx, to, Purpose::DescribeOtherLeader, describe_request());
@@ -285,7 +286,7 @@ impl Raft {
     /// be in an election. Once they have learned this voter's epoch, they elect nobody again. So it asks again for a while.
     fn wait_for_earlier_voters(&mut self, cx: &mut Cx, at: &PeerAddress, epoch: Epoch) {
         let is_earlier = epoch > 0 && self.was_recovered_since(epoch);
-        if !self.is_about_to_lead_first_time()
+        if !self.is_looking_for_earlier_voters()
             || !is_earlier
             || mutated!(self, LeadsDuringEarlierElection)
         {
@@ -308,7 +309,7 @@ impl Raft {
     /// A controller with a later epoch shows that this cluster is not new, even while it has no leader. A voter with an empty log
     /// then waits for as long as that controller responds. With its first topic, it could no longer give way.
     fn wait_for_existing_quorum(&mut self, cx: &mut Cx, at: &PeerAddress, epoch: Epoch) {
-        if !self.is_about_to_lead_alone() || self.has_records_to_lose() || epoch <= self.epoch {
+        if !self.is_looking_before_leading() || self.has_records_to_lose() || epoch <= self.epoch {
             return;
         }
         self.lone_voter.waits_for_election = true;
@@ -331,12 +332,12 @@ impl Raft {
         call: &Outstanding,
         result: Result<PeerResponse, RpcFailure>,
     ) {
-        if self.is_about_to_lead_alone() && may_work_later(&result) {
+        if self.is_looking_before_leading() && may_work_later(&result) {
             // The leader's name may need a slow lookup or a ticket of its own.
             self.lone_voter.open.insert(call.to.clone());
             self.lone_voter.wait_once_more(cx.now.time);
         }
-        let waits = self.lone_voter.waits_for_election && self.is_about_to_lead_alone();
+        let waits = self.lone_voter.waits_for_election && self.is_looking_before_leading();
         if waits {
             // This call has ended the pause before the next one.
             self.peers.failed(&call.to, cx.now.time);
@@ -345,79 +346,10 @@ impl Raft {
         if self.leave_to_later_members(cx, call, other) {
             return;
         }
-        let leads = other.error_code == 0 && other.leader_id >= 0;
-        // Before it leads, this node also yields to voters that a recovery removed, but that are still working.
-        let works = other.high_watermark > 0 && other.current_voters.len() > 1;
-        // Nobody is elected without the only voter. So if they count it as one of theirs, its log is an old copy.
-        let has_grown = other.leader_epoch >= self.epoch
-            && names_as_voter(other, self.config.local_key())
-            && !mutated!(self, IgnoresLaterMembers);
-        // Old voters that a recovery removed may be running again. Once the recovered node has led, the brokers follow it.
-        let given_up = self.was_recovered_since(other.leader_epoch);
-        let may_withdraw = if given_up {
-            self.is_about_to_lead_first_time()
-        } else {
-            self.is_about_to_lead_alone()
-        };
-        let not_needed = works && (may_withdraw || has_grown);
-        // This node gives up a log with topics only for the quorum that the log came from. The other quorum may be the
-        // mistake: new voters were formatted with this cluster id, or a backup was restored while this node was down.
-        let is_mistake = !self.has_topics || self.match_quorum(other) == QuorumMatch::Same;
-        // A node that leads without the only voter leads another quorum, even if both were once voters of the same
-        // quorum.
-        if !leads || other.leader_id == self.config.node_id.0 || !self.is_only_voter() {
-            return;
+        // A leader that has just been elected is asked again.
+        if other.error_code == 0 && !(waits && other.high_watermark < 0) {
+            self.meet_other_leader(cx, &call.to, other);
         }
-        if other.current_voters.len() == 1 && names_as_voter(other, self.config.local_key()) {
-            // That leader has removed itself, and leads until this node has acknowledged that.
-            return;
-        }
-        if waits && other.high_watermark < 0 {
-            // That leader has just been elected, and is asked again.
-            return;
-        }
-        let (leader, epoch) = (other.leader_id, other.leader_epoch);
-        let (host, port) = (&call.to.host, call.to.port);
-        let voters: Vec<String> =
-            other.current_voters.iter().map(|voter| voter.replica_id.to_string()).collect();
-        let found = format!(
-            "node {leader} at {host}:{port} leads cluster {} in epoch {epoch}, with the voters {} and records up to offset {}. This node's \
-             directory was formatted or recovered as a quorum of its own, and has records up to offset {}",
-            self.config.cluster_id,
-            voters.join(", "),
-            other.high_watermark,
-            self.committed_floor()
-        );
-        let gives_way = is_mistake && (not_needed || !given_up && self.yields_to(other));
-        if gives_way || self.is_unused_backup() {
-            return self.stop(
-                cx,
-                format!(
-                    "{found}. This node stops and keeps its log. To make it a controller of the running quorum, run `quorate quorum \
-                     replace-controller --config FILE` here. If this node's quorum is the right one, stop the other first"
-                ),
-            );
-        }
-        let message = format!(
-            "{found}. This node keeps running. Brokers may join either quorum: stop the wrong one, \
-             and run `quorate quorum replace-controller --config FILE` there"
-        );
-        self.warn_of_other_quorum(cx, NodeId(leader), message);
-    }
-
-    /// A restored log names no former voter, so it cannot recognize its quorum. But it has nothing to lose while it is only a snapshot.
-    fn is_unused_backup(&self) -> bool {
-        self.is_about_to_lead_first_time()
-            && self.was_recovered_since(0)
-            && self.log.start() == self.log.end().offset
-            && !mutated!(self, RestoredLeadsAnyway)
-    }
-
-    /// The younger quorum yields. Its log is shorter, because each quorum writes at least two records per second.
-    fn yields_to(&self, other: &PartitionData) -> bool {
-        let local = self.committed_floor();
-        other.high_watermark > local
-            || other.high_watermark == local && other.leader_id < self.config.node_id.0
     }
 }
 

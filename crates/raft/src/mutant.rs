@@ -91,6 +91,8 @@ pub enum Mutant {
     OutbidsFormerVoters,
     /// A voter takes an old copy of the only voter's disk for its own quorum, because that copy knows it as a former voter.
     TrustsOldLoneVoter,
+    /// The only voter of a static quorum does not say since when it is alone.
+    StaticVoterHidesAge,
     /// The only voter keeps leading, although a controller counts it as one of several voters.
     IgnoresLaterMembers,
     /// A voter with records votes for a candidate whose log was restored from a backup since.
@@ -101,6 +103,12 @@ pub enum Mutant {
     LeadsAfterFailedCall,
     /// A voter that was restored alone leads, although it has found the working quorum.
     RestoredLeadsAnyway,
+    /// A recovered log counts as unused although brokers and clients rely on it.
+    OverlooksFirstUse,
+    /// A node with an unused log tells its epoch to the leader of the earlier voters.
+    DeposesEarlierLeader,
+    /// Voters that were recovered together elect a leader without a look for the earlier voters.
+    SeveralRecoveredAskNobody,
     /// A broker learns an epoch that only one voter has.
     TellsBrokersAnyEpoch,
     /// A replica empties its log, and has not saved that this is no loss.

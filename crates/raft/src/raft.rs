@@ -82,6 +82,8 @@ pub struct Raft {
     pub(crate) recovery_due: Option<crate::recovery::Lost>,
     /// Set while a lost log is fetched again, if it may lack later changes of the voters.
     pub(crate) voters_outdated: bool,
+    /// Set while nobody relies on a recovered or restored log.
+    pub(crate) unused: Option<quorate_base::UnusedLog>,
     /// The committed offset that was last saved, by this process or an earlier one, and when to save it again.
     pub(crate) mark: CommittedMark,
     pub(crate) save_committed_at: Time,
@@ -168,6 +170,7 @@ impl Raft {
             epoch: state.epoch,
             epoch_leader: state.leader,
             voted: state.voted,
+            unused: state.unused,
             persisted_election: state,
             led_epoch: None,
             high_watermark: None,
@@ -290,6 +293,7 @@ impl Raft {
                 self.partition_count = count;
             }
             Event::BrokerWithOwnId { runs } => self.broker_has_own_id = runs,
+            Event::ChangeRequested => self.note_use(&mut cx),
             Event::Timeout => {}
             Event::Shutdown => self.begin_shutdown(&mut cx),
             Event::TransferLeader { to } => self.as_leader().transfer_leader(&mut cx, to),
@@ -309,8 +313,8 @@ impl Raft {
             return None;
         }
         let role = match &self.role {
-            // The only voter does not wait for an election (`lone_voter.rs`).
-            RoleState::Unattached(_) if self.is_only_voter() => None,
+            // It waits for the other controllers, and not for an election (`lone_voter.rs`).
+            RoleState::Unattached(_) if self.looks_for_other_quorum() => None,
             RoleState::Unattached(state) if self.can_start_election() => {
                 Some((state.election_deadline, "start an election: no leader is known"))
             }

@@ -97,7 +97,7 @@ impl Raft {
         let state = self.election_state();
         let old = &self.persisted_election;
         let promises = |s: &ElectionState| {
-            (s.epoch, s.leader, s.voted, s.recovering, s.votes_lost, s.voters_outdated)
+            (s.epoch, s.leader, s.voted, s.recovering, s.votes_lost, s.voters_outdated, s.unused)
         };
         if promises(&state) == promises(old) {
             return;
@@ -143,6 +143,7 @@ impl Raft {
                 || self.recovery_due.is_some() && old.recovering,
             voters_outdated,
             votes_lost: self.recovery.as_ref().is_some_and(|it| it.only_votes_lost()),
+            unused: self.unused,
         }
     }
 
@@ -216,7 +217,7 @@ impl Raft {
     /// voter learns it from them. If only this disk has an epoch and is lost, they would never follow the quorum again. So they
     /// learn only epochs that had a leader, and from a former leader that its own is over.
     pub(crate) fn epoch_for_fetcher(&self, replica: Option<ReplicaKey>) -> Epoch {
-        if self.is_about_to_lead_first_time() {
+        if self.is_looking_for_earlier_voters() {
             // The earlier voters look for their leader here. With this epoch, they would no longer look like earlier voters.
             return 0;
         }
@@ -323,6 +324,8 @@ impl Raft {
         };
         // The new leader may know about replaced disks.
         self.request_voters_at = self.request_voters_at.min(now + self.config.fetch_timeout);
+        // A follower does not learn who uses its leader's log.
+        self.unused = None;
         self.enter(cx, RoleState::Follower(follower));
     }
 

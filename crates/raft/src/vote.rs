@@ -101,10 +101,11 @@ impl Raft {
         };
         let (sender, epoch) = (candidate.id, request.replica_epoch);
         self.note_later_member(cx, epoch, request.voter_directory_id);
+        self.note_fellow_voter(sender, epoch);
         let remote =
             OffsetAndEpoch { offset: request.last_offset, epoch: request.last_offset_epoch };
         let is_me = !self.note_grown_quorum(cx.now.time, (sender, epoch), remote)
-            && !self.is_about_to_lead_alone()
+            && !self.is_looking_before_leading()
             && self.is_me(voter, request.voter_directory_id)
             && !self.is_of_stranger(sender, epoch, request.voter_directory_id);
         if !is_me && !mutated!(self, LearnsFromStrangers) {

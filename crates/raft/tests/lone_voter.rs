@@ -1,7 +1,7 @@
 //! The only voter of a quorum finds another quorum of its cluster: one of the two is a mistake.
 
 use crate::replica::*;
-use quorate_base::RECOVERY_EPOCH_MARGIN;
+use quorate_base::{RECOVERY_EPOCH_MARGIN, UnusedLog};
 
 /// The directory of node 1 was formatted as a quorum of its own. Node 2 leads the real one.
 fn formatted_alone(configured: &[NodeId]) -> (Replica, Vec<Action>) {
@@ -20,11 +20,11 @@ fn alone(configured: &[NodeId], has_topics: bool) -> (Replica, Vec<Action>) {
     setup.start()
 }
 
-fn leads(leader: impl Into<NodeId>, epoch: i32) -> PeerResponse {
+pub fn leads(leader: impl Into<NodeId>, epoch: i32) -> PeerResponse {
     PeerResponse::Fetch(fetch_answer(from(leader.into(), epoch)))
 }
 
-fn quorum_of(leader: impl Into<NodeId>, epoch: i32, high_watermark: i64) -> PeerResponse {
+pub fn quorum_of(leader: impl Into<NodeId>, epoch: i32, high_watermark: i64) -> PeerResponse {
     let leader = leader.into();
     let mut response = described(leader, epoch, key(leader).directory_id);
     if let PeerResponse::DescribeQuorum(response) = &mut response {
@@ -33,7 +33,7 @@ fn quorum_of(leader: impl Into<NodeId>, epoch: i32, high_watermark: i64) -> Peer
     response
 }
 
-fn stops(actions: &[Action]) -> bool {
+pub fn stops(actions: &[Action]) -> bool {
     actions.iter().any(|action| matches!(action, Action::Stop { .. }))
 }
 
@@ -81,7 +81,8 @@ fn requests_alone_never_stop_lone_leader() {
     assert_eq!(one.raft.role(), Role::Leader);
     let (rpc, _) = sent_fetch(&actions).expect("it looks at once");
     // The others know no other quorum.
-    let actions = one.respond(rpc, leads(1, 5));
+    let rpc = sent_describe(&one.respond(rpc, leads(1, 5))).expect("another node may have its id");
+    let actions = one.respond(rpc, quorum_of(1, 5, 500));
     assert!(!stops(&actions) && sent_describe(&actions).is_none(), "{actions:?}");
     // Later it finds another quorum, which has more records.
     let rpc = (0..20).find_map(|_| sent_fetch(&one.timeout())).expect("it looks again").0;
@@ -137,7 +138,7 @@ fn recovered_node_yields_to_working_voters() {
 }
 
 /// Node 2 leads two voters in epoch 3.
-fn two_voters(high_watermark: i64) -> PeerResponse {
+pub fn two_voters(high_watermark: i64) -> PeerResponse {
     let mut quorum = quorum_of(2, 3, high_watermark);
     if let PeerResponse::DescribeQuorum(response) = &mut quorum {
         let voters = &mut response.topics[0].partitions[0].current_voters;
@@ -154,7 +155,7 @@ fn restored_node_waits_for_the_election_of_earlier_voters() {
             dynamic: true,
             voters: vec![NodeId(1)],
             bootstrap_servers: vec![("n2".to_owned(), 9093)],
-            state: Some(epoch(RECOVERY_EPOCH_MARGIN)),
+            state: Some(unused(UnusedLog::Restored)),
             committed: Some(at(10, 4)),
             last_recovery: Some(RECOVERY_EPOCH_MARGIN),
             ..Setup::default()
@@ -318,47 +319,50 @@ fn waiting_voter_asks_again_where_it_was_refused() {
     assert_eq!(one.raft.role(), Role::Unattached);
 }
 
-/// Whether a recovered or restored voter stops when it starts in this epoch, and finds that quorum.
-fn stops_for(own_epoch: i32, setup: Setup, other: PeerResponse) -> bool {
-    let (mut one, actions) = Setup {
-        dynamic: true,
-        voters: vec![NodeId(1)],
-        bootstrap_servers: vec![("n2".to_owned(), 9093)],
-        state: Some(epoch(own_epoch)),
-        last_recovery: Some(RECOVERY_EPOCH_MARGIN),
-        has_topics: true,
-        ..setup
-    }
-    .start();
-    one.ignores_describe = true;
-    let (rpc, _) = sent_fetch(&actions).expect("it asks who leads");
-    let rpc = sent_describe(&one.respond(rpc, leads(2, 3))).expect("it asks the leader itself");
-    stops(&one.respond(rpc, other))
+/// What `recover` and `restore` save.
+pub fn unused(log: UnusedLog) -> ElectionState {
+    ElectionState { unused: Some(log), ..epoch(RECOVERY_EPOCH_MARGIN) }
 }
 
 #[test]
-fn unused_backup_stops_for_any_leader() {
-    let end = at(10, RECOVERY_EPOCH_MARGIN);
-    for other in [two_voters(5), quorum_of(2, 3, 5), quorum_of(2, end.epoch - 1, 5)] {
-        let log = LogSummary { start: end.offset, end, epoch_starts: Vec::new() };
-        assert!(stops_for(
-            end.epoch,
-            Setup { log, snapshots: vec![end], ..Setup::default() },
-            other.clone()
-        ));
-        assert!(!stops_for(end.epoch, Setup::default(), other), "this log has records");
+fn lone_voter_recognizes_a_leader_with_its_own_id() {
+    for is_itself in [false, true] {
+        let (mut one, actions) = formatted_alone(&[NodeId(2)]);
+        let (rpc, _) = sent_fetch(&actions).expect("it asks who leads");
+        one.step(Event::Response { rpc, result: Err(RpcFailure::Refused) });
+        one.synced();
+        let own_epoch = one.raft.epoch();
+        let rpc = (0..20).find_map(|_| sent_fetch(&one.timeout())).expect("it looks again").0;
+        let rpc = sent_describe(&one.respond(rpc, leads(1, own_epoch))).expect("it asks there");
+        let mut quorum = quorum_of(1, own_epoch, 500);
+        if let PeerResponse::DescribeQuorum(response) = &mut quorum
+            && !is_itself
+        {
+            let leader = &mut response.topics[0].partitions[0].current_voters[0];
+            leader.replica_directory_id = Uuid::from_u128(0xbad);
+        }
+        let actions = one.respond(rpc, quorum);
+        assert_eq!((stops(&actions), warnings(&actions).as_str()), (!is_itself, ""));
     }
 }
 
 #[test]
-fn recovered_voter_that_has_led_does_not_stop_for_former_voters() {
-    for elections in [0, 1] {
-        let setup = Setup { known_voters: [1, 2, 3].map(key).to_vec(), ..Setup::default() };
-        assert_eq!(
-            stops_for(RECOVERY_EPOCH_MARGIN + elections, setup, two_voters(5)),
-            elections == 0
-        );
+fn observer_looks_for_its_leader_in_the_former_static_list() {
+    let former_list = Some([1, 2, 3, 4].map(NodeId).to_vec());
+    let voters = vec![NodeId(2)];
+    let (mut one, mut actions) =
+        Setup { dynamic: true, voters, former_list, ..Setup::default() }.start();
+    let mut called = std::collections::BTreeSet::new();
+    for _ in 0..10 {
+        actions = match calls(&actions).pop() {
+            Some((rpc, host)) => {
+                called.insert(host);
+                one.step(Event::Response { rpc, result: Err(RpcFailure::Refused) })
+            }
+            None => one.timeout(),
+        };
     }
+    assert_eq!(Vec::from_iter(called), ["n2", "n3", "n4"]);
 }
 
 #[test]

@@ -49,6 +49,7 @@ mod static_lists;
 mod transcripts;
 mod uncounted;
 mod unsynced;
+mod unused_log;
 mod verdicts;
 mod voter_set;
 mod wrong_hints;

@@ -84,3 +84,17 @@ fn describes_three(known: &[ReplicaKey], alone_since: Option<i64>) -> PeerRespon
     partition.unknown_tags = tags;
     PeerResponse::DescribeQuorum(response)
 }
+
+/// A copy of its disk may be put back after the quorum has grown.
+#[test]
+fn only_static_voter_says_since_when_it_is_alone() {
+    let (mut one, _) = Setup { voters: vec![NodeId(1)], ..Setup::default() }.start();
+    one.synced();
+    let mut request = describe_request();
+    request.topics[0].partitions[0].unknown_tags.insert(VOTER_DIRECTORIES, Bytes::new());
+    let actions = one.ask(2, PeerRequest::DescribeQuorum(request));
+    let AnyResponse::DescribeQuorum(response) = answered(&actions) else { panic!("{actions:?}") };
+    let mut tags = response.topics[0].partitions[0].unknown_tags.iter();
+    let since = tags.find(|(tag, _)| *tag == ALONE_SINCE).map(|(_, it)| it.to_vec());
+    assert_eq!(since, Some(11i64.to_be_bytes().to_vec()), "after its first record as the leader");
+}

@@ -36,6 +36,7 @@ pub(crate) fn forget_outdated(
     has_quorum_state: bool,
 ) {
     mark.vote_limits.static_voters.clear();
+    election.unused = None;
     if !has_quorum_state {
         // Only that file had Kafka's vote and its list of voters.
         election.votes_lost = true;

@@ -8,8 +8,8 @@
 use crate::disk::{Disk, read_text, replace_file};
 use crate::error::{At, StorageError};
 use crate::mutant::mutated;
-use quorate_base::{Epoch, NodeId, ReplicaKey, Uuid};
-use serde_json::Value;
+use quorate_base::{Epoch, NodeId, ReplicaKey, UnusedLog, Uuid};
+use serde_json::{Value, json};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -41,6 +41,8 @@ pub struct ElectionState {
     pub votes_lost: bool,
     /// The node is recovering, and its log may lack later changes of the voters. Only `quorate.vote` has this field.
     pub voters_outdated: bool,
+    /// Set by `quorate recover` and `quorate restore`, until the log is used. Only `quorate.vote` has this field.
+    pub unused: Option<UnusedLog>,
 }
 
 /// The content of `quorum-state`.
@@ -242,6 +244,7 @@ fn later_state(kafka: ElectionState, own: ElectionState) -> ElectionState {
     let voters = saved_voters(Some(&kafka), Some(&own)).to_vec();
     if kafka.epoch != own.epoch {
         let ElectionState { recovering, votes_lost, voters_outdated, .. } = own;
+        // If Kafka has run since, `unused` is dropped here too.
         let later = if kafka.epoch > own.epoch { kafka } else { own };
         return ElectionState { recovering, votes_lost, voters_outdated, voters, ..later };
     }
@@ -254,6 +257,7 @@ fn later_state(kafka: ElectionState, own: ElectionState) -> ElectionState {
         recovering: own.recovering,
         votes_lost: own.votes_lost,
         voters_outdated: own.voters_outdated,
+        unused: own.unused,
     }
 }
 
@@ -298,6 +302,7 @@ pub fn parse_quorum_state(text: &str) -> Result<ElectionState, String> {
         recovering: false,
         votes_lost: false,
         voters_outdated: false,
+        unused: None,
         ..state(&json, voters)?
     })
 }
@@ -337,6 +342,7 @@ fn state(json: &Value, voters: Vec<NodeId>) -> Result<ElectionState, String> {
         recovering: json.get("recovering") == Some(&Value::Bool(true)),
         voters_outdated: json.get("votersOutdated") == Some(&Value::Bool(true)),
         votes_lost: json.get("votesLost") == Some(&Value::Bool(true)),
+        unused: serde_json::from_value(json["unused"].clone()).ok(),
     })
 }
 
@@ -345,11 +351,12 @@ fn int(json: &Value, name: &str) -> Result<i32, String> {
     value.and_then(|value| i32::try_from(value).ok()).ok_or(format!("{name} is not an int32"))
 }
 
-/// The node's id is not part of the checksum: earlier releases compute it from the fields that they know.
+/// The node's id and `unused` are not part of the checksum: earlier releases compute it from the fields that they know.
 fn vote_text(state: &ElectionState, node_id: Option<NodeId>) -> String {
     let fields = vote_fields(state);
     let owner = node_id.map_or_else(String::new, |id| format!(",\"nodeId\":{id}"));
-    format!("{{{fields},\"crc\":{}{owner}}}\n", crc32c::crc32c(fields.as_bytes()))
+    let unused = state.unused.map_or_else(String::new, |it| format!(",\"unused\":{}", json!(it)));
+    format!("{{{fields},\"crc\":{}{owner}{unused}}}\n", crc32c::crc32c(fields.as_bytes()))
 }
 
 /// The node that wrote this text of `quorate.vote`, if the text names it.

@@ -146,6 +146,7 @@ fn quorum_state_has_kafkas_format() {
         recovering: false,
         votes_lost: false,
         voters_outdated: false,
+        unused: None,
     };
     assert_eq!(
         quorum_state_text(&state, QuorumStateVersion::V0),
@@ -179,6 +180,7 @@ fn static_voters_are_known_without_quorum_state() {
         recovering: false,
         votes_lost: false,
         voters_outdated: false,
+        unused: None,
     };
     votes.save(&state, QuorumStateVersion::V0).unwrap();
     // Some start scripts do this.
@@ -201,6 +203,7 @@ fn vote_survives_loss_of_either_file() {
         recovering: false,
         votes_lost: false,
         voters_outdated: false,
+        unused: None,
     };
     let quorum_state = Path::new("/__cluster_metadata-0/quorum-state");
     assert_eq!(votes.load().unwrap(), None);

@@ -61,14 +61,10 @@ pub enum ExecuteError {
         backups: Vec<PathBuf>,
     },
     /// A directory has changed since the plan was made.
-    #[error("{} has changed since the plan was made: its log ended with {planned}, now with {now}", directory.display())]
+    #[error("the log in {} has changed since the plan was made. Make sure that no process uses it, and run the command again", directory.display())]
     Changed {
         /// The directory.
         directory: PathBuf,
-        /// The end of its log in the plan.
-        planned: OffsetAndEpoch,
-        /// The current end of its log.
-        now: OffsetAndEpoch,
     },
 }
 
@@ -109,9 +105,7 @@ pub fn execute(
         locks.push(disk.lock(&it.directory.join(LOCK))?);
         let found = read(&it.directory);
         if found.log_end() != it.own_end || log_bytes(&found) != it.own_bytes {
-            let (planned, now) = (it.inspection.log_end(), found.log_end());
-            let directory = it.directory.clone();
-            return Err(ExecuteError::Changed { directory, planned, now });
+            return Err(ExecuteError::Changed { directory: it.directory.clone() });
         }
     }
     let mut done = RecoveryResult { backups: Vec::new(), written: Vec::new() };
@@ -170,6 +164,7 @@ fn change(
         mark_committed(&disk, &it.directory, plan.end, plan.epoch)?;
         // Now it has the new voters, and every record of the recovered quorum.
         let (state, version) = new_vote(plan, false);
+        let state = ElectionState { unused: Some(quorate_base::UnusedLog::Recovered), ..state };
         let votes = VoteStore::new(disk.clone(), &it.directory, &it.directory.join(METADATA_DIR));
         votes.save(&state, version)?;
         remove_unfinished(&it.directory)?;
