@@ -11,6 +11,7 @@ mod empty_voter;
 mod hostile;
 mod late_network;
 mod names;
+mod recoveries;
 mod unrepaired;
 mod voters;
 
@@ -54,6 +55,10 @@ pub enum Mistake {
     RunsCopy,
     /// `quorate recover` for one voter that was down, while the others work.
     RecoversAlone,
+    /// `quorate recover` for a minority that cannot reach the working voters. No client uses the result.
+    RecoversUnreachable,
+    /// `quorate recover` for one voter after an outage. Clients use it, and then the other voters are started again.
+    StartsFormerVoters,
     /// A clean-up job deletes or empties snapshots and segments under all running controllers.
     CleansUp,
     /// All voters advertise one address: that of one of them, of a load balancer, or of nobody.
@@ -104,6 +109,8 @@ impl Mistake {
         ("upgrades-after-lost-disk", Mistake::UpgradesAfterLostDisk),
         ("uses-slow-disks", Mistake::UsesSlowDisks),
         ("restores-one-voter", Mistake::RestoresOneVoter),
+        ("recovers-unreachable", Mistake::RecoversUnreachable),
+        ("starts-former-voters", Mistake::StartsFormerVoters),
     ];
 
     fn draw(p: &mut Prng) -> Mistake {
@@ -118,6 +125,7 @@ impl Mistake {
             | Mistake::MovesTwoVoters
             | Mistake::FormatsWithOldId
             | Mistake::PutsFirstDiskBack
+            | Mistake::StartsFormerVoters
             | Mistake::AddsWrongVoter => Some(Voters::Dynamic),
             Mistake::ListsAlone
             | Mistake::EditsVoters
@@ -132,7 +140,12 @@ impl Mistake {
         matches!(
             self,
             Mistake::PutsFirstDiskBack | Mistake::AddsWrongVoter | Mistake::UsesSlowDisks
-        )
+        ) || self.is_recovery_without_faults()
+    }
+
+    /// Whether this is a recovery whose outcome is only certain in a calm quorum.
+    fn is_recovery_without_faults(self) -> bool {
+        matches!(self, Mistake::RecoversUnreachable | Mistake::StartsFormerVoters)
     }
 
     /// Whether the quorum must work even if nobody repairs this mistake.
@@ -206,6 +219,9 @@ impl Options {
         }
         if first == Mistake::PutsFirstDiskBack {
             (self.voter_count, self.observer_count) = *pick(p, &[(1, 2), (3, 0)]);
+            if self.voter_count == 1 && self.seed % 9 > 6 {
+                self.voters = Voters::Static;
+            }
         }
         self.is_repaired_late = first.needs_late_repair()
             || self.mistakes.len() == 1 && first.is_tolerated() && p.chance(1, 2);
@@ -214,7 +230,10 @@ impl Options {
             self.trouble = Duration::from_secs(45);
             self.fault_pause = self.fault_pause.max(Duration::from_secs(1)) * 2;
         }
-        self.trouble = self.trouble.max(Duration::from_secs(20));
+        self.trouble = match first.is_recovery_without_faults() {
+            true => Duration::from_secs(5),
+            false => self.trouble.max(Duration::from_secs(20)),
+        };
         self.auto_join = false;
         self.without_pre_vote.clear();
         self.only_careful_changes();
@@ -374,6 +393,8 @@ impl World {
             Mistake::OpensPort => self.attack(),
             Mistake::RunsCopy => self.run_copy(),
             Mistake::RecoversAlone => self.recover_alone(),
+            Mistake::RecoversUnreachable => self.recover_unreachable(),
+            Mistake::StartsFormerVoters => self.recover_before_others_return(),
             Mistake::CleansUp => self.clean_up(),
             Mistake::AdvertisesWrongly => self.advertise_wrongly(),
             Mistake::MovesTwoVoters => self.move_two_voters(),

@@ -20,7 +20,8 @@ pub struct Admin {
     prng: Prng,
     /// The facts that it may rely on.
     pub oracle: Oracle,
-    leader: Option<NodeId>,
+    /// Where its next request goes.
+    pub leader: Option<NodeId>,
     doing: Option<InFlightRequest>,
     next_rpc: u64,
     next_topic: u64,

@@ -99,6 +99,13 @@ impl LastCopy {
         }
     }
 
+    /// A process has ended, and its disk has not taken its last mark. The next process cannot know what that one has refused.
+    pub fn could_not_save(&mut self, id: NodeId) {
+        if let Some(keeper) = self.keepers.get_mut(&id) {
+            keeper.has_refused = false;
+        }
+    }
+
     /// Checks at the end of the run that every node that keeps lost records has warned about them.
     pub fn all_said_so(&self) {
         for (id, keeper) in &self.keepers {

@@ -206,10 +206,7 @@ impl World {
         let from = self.hosts[&other].disk.fork();
         from.crash(&mut self.operator.prng);
         let (to, dir) = (&self.hosts[&id].disk, Path::new(ROOT).join(METADATA_DIR));
-        for name in from.list(&dir).expect("it is there") {
-            copy_file(&from, to, &dir.join(name)).expect("healthy disks");
-        }
-        to.sync_dir(&dir).expect("a healthy disk");
+        copy_log(&from, to).expect("healthy disks");
         if self.operator.prng.chance(1, 2) {
             copy_file(&from, to, &Path::new(ROOT).join(COMMITTED)).expect("healthy disks");
             to.sync_dir(Path::new(ROOT)).expect("a healthy disk");
@@ -219,7 +216,7 @@ impl World {
     }
 
     /// A start script may have removed the file already.
-    fn remove_file(&self, id: NodeId, file: &Path) {
+    pub(super) fn remove_file(&self, id: NodeId, file: &Path) {
         let disk = &self.hosts[&id].disk;
         let _ = disk.remove(file);
         disk.sync_dir(file.parent().expect("it has one")).expect("a healthy disk");
@@ -385,28 +382,6 @@ impl World {
         None
     }
 
-    /// A voter was down for a while, and the others have continued. Then its directory alone is recovered.
-    pub(super) fn recover_alone(&mut self) -> Option<Duration> {
-        let Some(id) = self.operator.down.take() else {
-            let id = self.any_voter();
-            self.take_down(id, "is down for a while");
-            self.hosts.get_mut(&id).expect("it exists").off_until = Some(self.now + OFF * 2);
-            self.operator.down = Some(id);
-            return Some(OFF);
-        };
-        self.note("op", &format!("recovers c{id} alone"));
-        self.end_disk_fault(id);
-        self.operator.recovered = Some(id);
-        self.recover_disk(id);
-        if self.options.voters == crate::options::Voters::Static {
-            self.hosts.get_mut(&id).expect("it exists").setup.static_voters = Some(vec![id]);
-        }
-        self.hosts.get_mut(&id).expect("it exists").off_until = None;
-        self.schedule_in(Duration::from_millis(1), crate::world::SimEvent::Boot { node: id });
-        self.invariants.cluster_mut().beyond_all_rules();
-        None
-    }
-
     /// A broker on a separate machine has a voter's id.
     pub(super) fn reuse_node_id(&mut self) -> Option<Duration> {
         let id = self.options.voter_count + 1;
@@ -418,6 +393,14 @@ impl World {
         self.replace_observer_disk(NodeId(id));
         None
     }
+}
+
+/// Replaces the files in `__cluster_metadata-0`.
+pub(super) fn copy_log(from: &MemDisk, to: &MemDisk) -> std::io::Result<()> {
+    let dir = Path::new(ROOT).join(METADATA_DIR);
+    to.list(&dir)?.iter().try_for_each(|name| to.remove(&dir.join(name)))?;
+    from.list(&dir)?.iter().try_for_each(|name| copy_file(from, to, &dir.join(name)))?;
+    to.sync_dir(&dir)
 }
 
 fn copy_file(from: &MemDisk, to: &MemDisk, path: &Path) -> std::io::Result<()> {

@@ -11,7 +11,8 @@ impl World {
     /// A node that is alone waits only ten seconds for the earlier voters, and faults can keep them from an election for longer.
     pub(super) fn is_made_without_faults(&self, mistake: Mistake) -> bool {
         let is_formatted = mistake == Mistake::FormatsAlone && self.options.seed.is_multiple_of(2);
-        self.options.is_repaired_late && (mistake == Mistake::RestoresAlone || is_formatted)
+        mistake.is_recovery_without_faults()
+            || self.options.is_repaired_late && (mistake == Mistake::RestoresAlone || is_formatted)
     }
 
     /// Checks that the other voters commit, and that a quorum that exists by mistake gives way if it can find them.
@@ -23,13 +24,13 @@ impl World {
                 world.all_voters_count() && world.options.voter_ids().all(commits)
             });
             self.make(mistake);
-            if let Some(id) = self.options.voter_ids().find(|id| !self.is_member(*id)) {
+            let wrong = self.options.voter_ids().find(|id| !self.is_member(*id));
+            if let Some(id) = wrong.filter(|_| !mistake.is_recovery_without_faults()) {
                 self.delay_network_of(id);
             }
         }
         let seconds = if self.operator.late_network.is_some() { 15 } else { 3 };
-        let pause = self.now + Duration::from_secs(seconds);
-        while self.advance(pause) {}
+        self.pass(Duration::from_secs(seconds));
         let mut first = None;
         self.wait_until("the quorum commits without a repair", |world| {
             let committed = world.committed_by_right_voters();
@@ -59,16 +60,24 @@ impl World {
     /// Nobody can lead after all logs were deleted. A controller has to name the command that accepts the loss.
     pub fn wait_for_advice_to_recover(&mut self) {
         self.wait_until("a controller names `quorate recover`", |world| world.told_to_recover);
-        let end = self.now + Duration::from_secs(5);
+        self.pass(Duration::from_secs(5));
+    }
+
+    /// Lets this much time pass.
+    pub(super) fn pass(&mut self, time: Duration) {
+        let end = self.now + time;
         while self.advance(end) {}
+    }
+
+    pub(super) fn is_active(&self, id: NodeId) -> bool {
+        self.hosts[&id].process.as_ref().is_some_and(|it| it.node.status().active)
     }
 
     pub(super) fn wait_until(&mut self, what: &str, mut is_true: impl FnMut(&World) -> bool) {
         let deadline = self.now + SETTLE;
         while !is_true(self) {
             assert!(self.now < deadline, "LIVENESS: after {SETTLE:?}, it is not true that {what}");
-            let pause = self.now + Duration::from_millis(250);
-            while self.advance(pause) {}
+            self.pass(Duration::from_millis(250));
         }
     }
 
@@ -78,9 +87,7 @@ impl World {
 
     fn committed_by_right_voters(&self) -> Option<Offset> {
         let is_right = |id: &NodeId| Some(*id) != self.operator.recovered;
-        let leads =
-            |id: &NodeId| self.hosts[id].process.as_ref().is_some_and(|it| it.node.status().active);
-        let leaders = self.members().into_iter().filter(is_right).filter(leads);
+        let leaders = self.members().into_iter().filter(is_right).filter(|id| self.is_active(*id));
         leaders.filter_map(|id| self.high_watermark(id)).max()
     }
 

@@ -2,7 +2,7 @@
 
 use super::disks::OFF;
 use crate::nemesis::{add_voter, remove_voter};
-use crate::options::pick;
+use crate::options::{Voters, pick};
 use crate::world::World;
 use quorate_base::{NodeId, Uuid};
 use quorate_node::Event;
@@ -24,7 +24,7 @@ impl World {
     }
 
     /// Copies the disk of the only voter, and adds two voters. The copy is put back when they have all its records. If these two are
-    /// voters from the start, they are removed first. In a third of the runs, a voter loses its log instead, with that history of voters.
+    /// voters from the start, they are removed first. A static quorum is upgraded after the copy. In a third of the runs, a voter loses its log instead, with that history of voters.
     pub(super) fn put_first_disk_back(&mut self) -> Option<Duration> {
         let (first, others) = (NodeId(1), [NodeId(2), NodeId(3)]);
         if self.operator.copy.is_none() {
@@ -37,7 +37,12 @@ impl World {
         }
         let knows_all = |id: &NodeId| self.saved_mark(*id).is_some_and(|it| it.voters.len() == 3);
         let Some(leader) = self.leader() else { return Some(AGAIN) };
-        let voters = self.hosts[&leader].process.as_ref()?.node.raft().voters();
+        let raft = self.hosts[&leader].process.as_ref()?.node.raft();
+        if raft.kraft_version() == 0 {
+            self.raise_kraft_version(leader);
+            return Some(AGAIN);
+        }
+        let voters = raft.voters();
         if let Some(id) = others.into_iter().find(|id| voters.get(*id).is_none()) {
             let request = add_voter(id, self.hosts[&id].directory_id);
             self.operator_asks(leader, &request, &format!("adds c{id}"));
@@ -53,9 +58,11 @@ impl World {
         self.take_down(first, "the copy of its disk from the first day is put back");
         self.mount(first, copy);
         // If it lists only itself, nothing but the checks of the other voters protects their logs.
-        let lists_all = self.operator.prng.chance(3, 4);
+        let is_dynamic = self.options.voters == Voters::Dynamic;
+        let lists_all = self.operator.prng.chance(3, 4) && is_dynamic;
         let servers = Some(if lists_all { self.options.node_ids().collect() } else { vec![first] });
-        self.hosts.get_mut(&first).expect("it exists").setup.servers = servers;
+        self.hosts.get_mut(&first).expect("it exists").setup.servers =
+            servers.filter(|_| is_dynamic);
         if !lists_all {
             // Its log outgrows theirs meanwhile. The first voter that returns has no other leader.
             for (id, pause) in others.into_iter().zip([OFF * 3, OFF * 4]) {

@@ -40,13 +40,7 @@ impl World {
     fn execute_one(&mut self, id: NodeId, action: Action) {
         match action {
             Action::PersistElectionState(state) => self.persist_election(id, &state),
-            Action::SaveCommitted(mark) => {
-                // A failure means that the disk is faulty, which the log detects by itself.
-                let _ = self.process(id).expect("it acts").committed.save(mark);
-                if self.process(id).expect("it acts").disk.is_dead() {
-                    self.crash(id, "dies while it writes down what is committed");
-                }
-            }
+            Action::SaveCommitted(mark) => self.save_mark(id, mark),
             Action::AppendLog(append) => {
                 self.invariants.of(id).appends(id, &self.hosts, &append);
                 let process = self.process(id).expect("it acts");
@@ -227,6 +221,19 @@ impl World {
         let Some(reply) = process.replies.remove(&token) else { return };
         let pause = self.up_to(Duration::from_millis(3));
         self.local_in(id, pause, ProcessEvent::Fill(Box::new(Unfilled { reply, response, fill })));
+    }
+
+    /// Like the server's mark thread, it repeats a save that has failed after a second.
+    pub(super) fn save_mark(&mut self, id: NodeId, mark: quorate_base::CommittedMark) {
+        let process = self.process(id).expect("it acts");
+        let has_failed = process.committed.save(mark.clone()).is_err();
+        let is_repeating = process.unsaved_mark.is_some();
+        process.unsaved_mark = has_failed.then_some(mark);
+        if process.disk.is_dead() {
+            self.crash(id, "dies while it writes down what is committed");
+        } else if has_failed && !is_repeating {
+            self.local_in(id, Duration::from_secs(1), ProcessEvent::SaveMark);
+        }
     }
 
     /// Completes a shutdown after SIGTERM: queued writes are synced, and the process exits and starts again.

@@ -5,17 +5,13 @@ use super::network::host_name;
 use super::{CLUSTER, Down, PORT, SimEvent, World};
 use crate::Voters;
 use crate::disk::SimDisk;
-use quorate_base::{
-    Attempt, CommittedMark, NodeId, OffsetAndEpoch, Prng, RECOVERY_EPOCH_MARGIN, ReplicaKey, Time,
-    Uuid,
-};
+use quorate_base::{NodeId, OffsetAndEpoch, Prng, ReplicaKey, Time, UnusedLog, Uuid};
 use quorate_config::ControllerSettings;
 use quorate_controller::{ControllerConfig, OwnRegistration, PARTITIONS_PER_STEP};
 use quorate_metadata::{Image, Listener, Str};
 use quorate_node::{Node, NodeConfig, SnapshotPolicy};
 use quorate_node_io::{SnapshotManager, VoteFiles, recover};
-use quorate_protocol::batch::encode_control_batch;
-use quorate_protocol::control::{ControlRecord, Voter, VoterEndpoint};
+use quorate_protocol::control::{Voter, VoterEndpoint};
 use quorate_protocol::features::{self, MetadataVersion};
 use quorate_protocol::records::FeatureLevelRecord;
 use quorate_protocol::{KStr, MetadataRecord};
@@ -149,45 +145,16 @@ impl World {
             writer.append(value).expect("a healthy disk");
         }
         writer.finish().expect("a healthy disk");
-        let state = ElectionState { epoch: at.epoch, ..ElectionState::default() };
+        let unused = Some(UnusedLog::Restored);
+        let state = ElectionState { epoch: at.epoch, unused, ..ElectionState::default() };
         let votes = VoteStore::new(disk.clone(), root, &dir);
         votes.save(&state, QuorumStateVersion::V1).expect("a healthy disk");
         CommittedStore::new(disk.clone(), root).save(at).expect("a healthy disk");
         disk.sync_dir(Path::new("/")).expect("a healthy disk");
     }
 
-    /// Makes a voter the only one of its quorum, as `quorate recover` does.
-    pub fn recover_disk(&mut self, id: NodeId) {
-        let disk: Arc<dyn Disk> = Arc::new(self.hosts[&id].disk.clone());
-        let now_ms = self.wall_ms();
-        let config = self.dir_config(id);
-        let mut dir = open_node_dir(disk, &config, &mut self.prng, now_ms)
-            .expect("the operator has checked it");
-        let end = dir.log_end;
-        let highest = end.epoch.max(dir.election.epoch);
-        let epoch = Attempt::at(now_ms).epoch(highest, RECOVERY_EPOCH_MARGIN);
-        let epoch = epoch.expect("no simulation gets that far");
-        let key = ReplicaKey { id, directory_id: Some(dir.directory_id) };
-        let (voters, granting_voters) = (vec![id], vec![id]);
-        let mut records =
-            vec![ControlRecord::LeaderChange { leader_id: id, voters, granting_voters }];
-        let mut version = QuorumStateVersion::V0;
-        let mut state = ElectionState { epoch, voters: vec![id], ..ElectionState::default() };
-        if self.options.voters == Voters::Dynamic {
-            records.push(ControlRecord::KRaftVersion(1));
-            records.push(ControlRecord::Voters(vec![Voter { key, ..voter(id) }]));
-            version = QuorumStateVersion::V1;
-            state.voters.clear();
-        }
-        let batch = encode_control_batch(end.offset, epoch, now_ms, &records);
-        dir.log.append(&batch, now_ms).expect("a healthy disk");
-        dir.log.sync().expect("a healthy disk");
-        dir.votes.save(&state, version).expect("a healthy disk");
-        let mark = CommittedMark { last_recovery: Some(epoch), ..end.into() };
-        dir.committed_store.save(mark).expect("a healthy disk");
-    }
-
-    fn dir_config(&self, id: NodeId) -> NodeDirConfig {
+    /// How a machine opens its directory.
+    pub fn dir_config(&self, id: NodeId) -> NodeDirConfig {
         NodeDirConfig {
             root: ROOT.into(),
             other_roots: Vec::new(),
@@ -313,6 +280,7 @@ impl World {
             desk: SnapshotManager::new(snapshots, prng, now_ms),
             votes: VoteFiles(votes),
             committed: committed_store,
+            unsaved_mark: None,
             _lock: lock,
             started,
             rate_ppm: host.rate_ppm,
@@ -396,6 +364,10 @@ impl World {
         host.last_line = None;
         if let Some(process) = host.process.take() {
             process.disk.kill();
+            let last_copy = self.invariants.of(id).last_copy();
+            if let Some(last_copy) = last_copy.filter(|_| process.unsaved_mark.is_some()) {
+                last_copy.could_not_save(id);
+            }
         }
         host.down = if power_failure { Down::Machine } else { Down::Process };
         if power_failure {

@@ -98,6 +98,8 @@ pub struct Process {
     pub desk: SnapshotManager,
     pub votes: VoteFiles,
     pub committed: CommittedStore,
+    /// The newest mark, if its save has failed.
+    pub unsaved_mark: Option<quorate_base::CommittedMark>,
     /// Held while the process lives.
     pub _lock: Box<dyn DiskLock>,
     pub started: Time,

@@ -81,6 +81,8 @@ pub enum ProcessEvent {
     Event(Box<Event>),
     /// The disk thread writes what is queued.
     DiskWrite,
+    /// The save of a mark is repeated.
+    SaveMark,
     /// The disk thread's sync is done.
     DiskSynced,
     /// The snapshot thread's next job is done.
@@ -302,6 +304,11 @@ impl World {
                 }
             }
             ProcessEvent::Event(event) => self.step(node, *event),
+            ProcessEvent::SaveMark => {
+                if let Some(mark) = self.process(node).and_then(|it| it.unsaved_mark.take()) {
+                    self.save_mark(node, mark);
+                }
+            }
             ProcessEvent::DiskWrite => self.disk_write(node),
             ProcessEvent::DiskSynced => self.disk_synced(node),
             ProcessEvent::Snapshot => self.snapshot_job(node),
