@@ -1,8 +1,9 @@
 //! Limits of connections that are configured for the whole cluster, where they leave no room for anybody. They hold on
 //! all controllers at once, and are in their snapshots.
 
-use crate::support::three::{Controller, three};
+use crate::support::three::{Controller, three, three_with};
 use crate::support::{Server, wait_for};
+use quorate_client::{Connection, Options};
 use quorate_protocol::KStr;
 use quorate_protocol::messages::incremental_alter_configs_request::AlterableConfig;
 
@@ -58,4 +59,19 @@ fn controllers_find_each_other_and_the_setting_can_be_undone() {
     servers.extend(controllers.iter().map(Controller::start));
     controllers.iter().for_each(Controller::await_ready);
     configure(DELETE);
+}
+
+#[test]
+fn busy_client_at_the_address_of_voters_locks_nobody_out() {
+    let controllers = three_with(&[], &[]);
+    let _servers: Vec<Server> = controllers.iter().map(Controller::start).collect();
+    let leader = wait_for("a leader takes the limits", || {
+        controllers.iter().find(|it| alter_limits(it, SET).is_some())
+    });
+    // More than the limits leave to one address. Each one has just sent a request.
+    let connect = |_| Connection::connect(&leader.address, Options::default()).ok();
+    let _held: Vec<Connection> = wait_for("all are accepted", || (0..100).map(connect).collect());
+    wait_for("the setting is undone", || {
+        controllers.iter().find_map(|it| alter_limits(it, DELETE))
+    });
 }

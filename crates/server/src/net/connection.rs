@@ -10,7 +10,7 @@ pub use ended::CloseReason;
 use super::ConnectionContext;
 use super::authentication::{AuthFailure, Authentication};
 use super::broker_watch::WatchedBroker;
-use super::crowd::Place;
+use super::crowd::{Owner, Place};
 use super::envelope;
 use super::frame::{FrameError, FrameMemory, FrameReader, write_frame_in_time};
 use super::host_names;
@@ -270,10 +270,14 @@ impl Connection {
     fn count_for_principal(&self) {
         let anonymous = Principal::anonymous();
         let principal = self.authentication.principal().filter(|it| **it != anonymous);
-        if let (Some(place), Some(principal)) = (&self.place, principal)
-            && !self.context.members.has(self.from.ip().to_canonical())
-        {
-            place.belongs_to(Str::from(principal.to_string().as_str()));
+        let (Some(place), Some(principal)) = (&self.place, principal) else { return };
+        let (members, address) = (&self.context.members, self.from.ip().to_canonical());
+        let name = Str::from(principal.to_string().as_str());
+        if !members.has(address) {
+            place.belongs_to(Owner::Principal(name.clone()));
+        }
+        if !members.acts_for_cluster(principal, address) {
+            place.belongs_to(Owner::UserAt(address, name));
         }
     }
 

@@ -87,13 +87,18 @@ impl ConnectionQuotas {
         }
     }
 
+    /// The limits for one address, without the dynamic configuration.
+    pub fn limits_in_file(&self, address: IpAddr) -> Limits {
+        let per_address = self.overrides.get(&address).copied().unwrap_or(self.per_address);
+        let left = self.files.as_ref().map(|(all, used)| all.saturating_sub(used.load(Relaxed)));
+        let (total, room) = (self.total, left.map_or(usize::MAX, max_by_open_files));
+        Limits { total, per_address, max_by_open_files: room, kept: 0 }
+    }
+
     /// The limits for one address. Only the properties file can lock out all clients. A dynamic setting applies to
     /// all controllers at once and after restarts, so no client could undo it.
     pub fn limits(&self, address: IpAddr) -> Limits {
-        let in_file = self.overrides.get(&address).copied().unwrap_or(self.per_address);
-        let left = self.files.as_ref().map(|(all, used)| all.saturating_sub(used.load(Relaxed)));
-        let (total, room) = (self.total, left.map_or(usize::MAX, max_by_open_files));
-        let mut limits = Limits { total, per_address: in_file, max_by_open_files: room, kept: 0 };
+        let mut limits = self.limits_in_file(address);
         let Some((node, published)) = &self.configured else { return limits };
         let published = published.borrow();
         let image = &published.image;

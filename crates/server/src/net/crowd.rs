@@ -2,8 +2,8 @@
 
 mod owners;
 
-use owners::{Owner, Owners};
-use quorate_metadata::Str;
+pub use owners::Owner;
+use owners::Owners;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -18,6 +18,8 @@ use tokio::time::Instant;
 const PART_BEFORE_FIRST_REQUEST: u64 = 5;
 /// At most this many connections are considered for each new one, so that a flood of new ones costs little.
 const CONSIDERED: usize = 1_000;
+/// A user keeps this many connections at an address that has reached its limit.
+const KEPT_FOR_A_USER: usize = 8;
 
 /// All open connections of a port.
 pub struct Crowd {
@@ -67,16 +69,13 @@ impl Place {
         self.presence.has_asked.fetch_or(is_served, Relaxed);
     }
 
-    /// Counts the connection for a principal too, from whatever address it comes.
-    pub fn belongs_to(&self, principal: Str) {
+    /// Counts the connection for another owner too, after a login.
+    pub fn belongs_to(&self, owner: Owner) {
         let mut members = self.crowd.lock();
         let Members { by_id, owners, .. } = &mut *members;
-        if let Some(member) = by_id.get_mut(&self.id) {
-            let principal = Owner::Principal(principal);
-            if !member.owners.contains(&principal) {
-                owners.add(&principal, self.id);
-                member.owners.push(principal);
-            }
+        if let Some(member) = by_id.get_mut(&self.id).filter(|it| !it.owners.contains(&owner)) {
+            owners.add(&owner, self.id);
+            member.owners.push(owner);
         }
     }
 }
@@ -86,6 +85,28 @@ impl Members {
         let member = self.by_id.remove(&id)?;
         member.owners.iter().for_each(|owner| self.owners.remove(owner, id));
         Some(member)
+    }
+
+    /// Closes one connection of the largest owner that has more than `fair`, and has one that may go: the one that has been idle
+    /// longest. It may also be busy.
+    fn close_of_largest(
+        &mut self,
+        fair: usize,
+        may_go: impl Fn(&Owner) -> bool,
+        is_kept: impl Fn(IpAddr) -> bool,
+    ) -> bool {
+        let candidate = |id: &u64| {
+            let member = self.by_id.get(id).filter(|it| it.task.is_some() && !is_kept(it.from))?;
+            let Presence { is_served, since_ms, .. } = &*member.presence;
+            Some((is_served.load(Relaxed), since_ms.load(Relaxed), *id))
+        };
+        let large = self.owners.by_size().take_while(|(_, all)| all.len() > fair);
+        let found = large
+            .filter(|(owner, _)| may_go(owner))
+            .find_map(|(_, all)| all.iter().take(CONSIDERED).filter_map(candidate).min());
+        let Some((.., id)) = found else { return false };
+        self.close(id);
+        true
     }
 
     /// Ends a connection's task.
@@ -210,22 +231,15 @@ impl Crowd {
         let mut members = self.lock();
         let count = |it: &IpAddr| members.owners.count(&Owner::Network(*it));
         let spares_nodes = 2 * nodes.iter().map(count).sum::<usize>() <= members.by_id.len();
-        let may_go =
-            |it: &&Member| it.task.is_some() && !(spares_nodes && nodes.contains(&it.from));
-        let candidate = |id: &u64| {
-            let Presence { is_served, since_ms, .. } =
-                &*members.by_id.get(id).filter(may_go)?.presence;
-            Some((is_served.load(Relaxed), since_ms.load(Relaxed), *id))
-        };
         let fair = 2 * (count(&network) + 1);
-        let found = members
-            .owners
-            .by_size()
-            .take_while(|it| it.len() > fair)
-            .find_map(|all| all.iter().take(CONSIDERED).filter_map(candidate).min());
-        let Some((.., id)) = found else { return false };
-        members.close(id);
-        true
+        members.close_of_largest(fair, |_| true, |it| spares_nodes && nodes.contains(&it))
+    }
+
+    /// Closes a connection of the ordinary user who has most at this address. Behind a proxy or NAT, the new one may be that of a
+    /// controller or an administrator.
+    pub fn make_room_among_users(&self, address: IpAddr) -> bool {
+        let is_there = |owner: &Owner| matches!(owner, Owner::UserAt(at, _) if *at == address);
+        self.lock().close_of_largest(KEPT_FOR_A_USER, is_there, |_| false)
     }
 }
 
@@ -247,6 +261,24 @@ mod tests {
         assert_eq!([make_room(), make_room()], [true, false], "only address 2 gives one up");
         places.truncate(5);
         assert!(make_room(), "a client on a node's machine cannot take the whole port");
+    }
+
+    #[tokio::test]
+    async fn largest_user_gives_way_at_a_shared_address() {
+        let (crowd, mut places) = (Arc::new(Crowd::default()), Vec::new());
+        let (shared, other) = (IpAddr::from([10, 0, 0, 1]), IpAddr::from([10, 0, 0, 2]));
+        for (user, count) in [(None, 20), (Some("bob"), 8), (Some("eve"), 10)] {
+            for _ in 0..count {
+                crowd.join(shared, shared, |place| {
+                    user.inspect(|it| place.belongs_to(Owner::UserAt(shared, (*it).into())));
+                    places.push(place);
+                    tokio::spawn(std::future::pending::<()>()).abort_handle()
+                });
+            }
+        }
+        let made = [other, shared, shared, shared].map(|it| crowd.make_room_among_users(it));
+        assert_eq!(made, [false, true, true, false]);
+        assert!(places[..28].iter().all(|it| crowd.lock().by_id.contains_key(&it.id)));
     }
 
     #[tokio::test(start_paused = true)]

@@ -84,22 +84,22 @@ impl Members {
 
     /// Whether a voter or broker has this address.
     pub fn has(&self, address: IpAddr) -> bool {
-        let is_at = |nodes: &watch::Receiver<Addresses>| {
-            nodes.borrow().values().any(|all| all.contains(&address))
-        };
-        is_at(&self.voters) || is_at(&self.brokers)
+        self.has_voter(address) || is_at(&self.brokers, address)
+    }
+
+    /// Whether a voter has this address.
+    pub fn has_voter(&self, address: IpAddr) -> bool {
+        is_at(&self.voters, address)
     }
 
     /// Who the memory of a connection is counted for. `principal` is set after authentication.
     pub fn holder(&self, address: IpAddr, principal: Option<&Principal>) -> Holder {
         let principal = principal.filter(|it| **it != Principal::anonymous());
-        let is_at = |nodes: &watch::Receiver<Addresses>| {
-            nodes.borrow().values().any(|all| all.contains(&address))
-        };
         // The cluster's nodes may share an IPv6 network, so each of their addresses counts as a client.
-        if is_at(&self.voters) || principal.is_some_and(|it| self.acts_for_cluster(it, address)) {
+        if self.has_voter(address) || principal.is_some_and(|it| self.acts_for_cluster(it, address))
+        {
             Holder { trust: Trust::Quorum, address }
-        } else if is_at(&self.brokers) {
+        } else if is_at(&self.brokers, address) {
             Holder { trust: Trust::Known, address }
         } else {
             let trust = if principal.is_some() { Trust::Known } else { Trust::Stranger };
@@ -193,6 +193,10 @@ impl Members {
         *principal != Principal::anonymous()
             && authorize(config, acls, principal, address, operation, &resource)
     }
+}
+
+fn is_at(nodes: &watch::Receiver<Addresses>, address: IpAddr) -> bool {
+    nodes.borrow().values().any(|all| all.contains(&address))
 }
 
 /// The host names of a node, and a number that changes when they must be resolved again.

@@ -215,7 +215,11 @@ impl ConnectionContext {
         network: IpAddr,
         listener: &Str,
     ) -> Result<ConnectionGuard, &'static str> {
-        let limits = self.connection_quotas.limits(address);
+        // Before its login, a voter looks like any other client at its address, and those could use up a dynamic limit.
+        let limits = match self.members.has_voter(address) {
+            true => self.connection_quotas.limits_in_file(address),
+            false => self.connection_quotas.limits(address),
+        };
         let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         let from_there = open.by_address.get(&address).copied().unwrap_or(0);
         if let Some(limit) = limits.refuse(open.total, from_there) {
@@ -228,7 +232,8 @@ impl ConnectionContext {
                 && !is_stranger(address)
                 && self.crowd.make_room(is_stranger, Duration::ZERO, true))
                 || self.crowd.make_room(|it| !of_one || it == address, SILENT_MIN, false)
-                || (!of_one && self.crowd.make_room_for(network, &members));
+                || (!of_one && self.crowd.make_room_for(network, &members))
+                || self.crowd.make_room_among_users(address);
             if !has_made_room {
                 return Err(limit);
             }

@@ -6,11 +6,13 @@ use std::net::IpAddr;
 
 /// Whom a connection is counted for.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub(super) enum Owner {
+pub enum Owner {
     /// An address, or the network of an IPv6 client.
     Network(IpAddr),
     /// An authenticated principal, at any address.
     Principal(Str),
+    /// A principal without the permission of the cluster's nodes, at one address.
+    UserAt(IpAddr, Str),
 }
 
 #[derive(Default)]
@@ -49,8 +51,8 @@ impl Owners {
         self.connections.get(owner).map_or(0, BTreeSet::len)
     }
 
-    /// The connections of each owner, from the one that has most.
-    pub(super) fn by_size(&self) -> impl Iterator<Item = &BTreeSet<u64>> {
-        self.by_count.iter().rev().filter_map(|(_, owner)| self.connections.get(owner))
+    /// Each owner with its connections, from the one that has most.
+    pub(super) fn by_size(&self) -> impl Iterator<Item = (&Owner, &BTreeSet<u64>)> {
+        self.by_count.iter().rev().filter_map(|(_, owner)| self.connections.get_key_value(owner))
     }
 }
