@@ -319,6 +319,10 @@ fn fetch_fails_once_if_the_name_leads_to_another_machine() {
     std::thread::spawn(move || forward(client, target));
     context.wait_until("the fetch is parked", || context.parked() == 1);
     context.fill_fetches();
+    // A call to another node in between does not hide the move.
+    let other = PeerAddress { node: Some(NodeId(3)), host: "127.0.0.1".to_owned(), port };
+    sender.peers.send(4, other, fetch(), DEADLINE);
+    sender.expect_answer(4);
     sender.peers.send(2, to.clone(), fetch(), DEADLINE);
     sender.expect_failure(2, RpcFailure::Disconnected);
     sender.peers.send(3, to, fetch(), DEADLINE);

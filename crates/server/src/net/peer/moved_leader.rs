@@ -4,12 +4,16 @@
 use super::Failed;
 use quorate_node::{PeerAddress, RpcFailure};
 use quorate_protocol::AnyRequest;
+use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::{Mutex, PoisonError};
 
-/// The name and the machine of the last call that has read a leader's log or its voters.
+/// More names than a quorum has. Requests can name any number of addresses.
+const NAMES_MAX: usize = 32;
+
+/// For each name, the machine of the last call that has read a leader's log or its voters. The newest call is last.
 #[derive(Default)]
-pub(super) struct LastRead(Mutex<Option<(PeerAddress, SocketAddr)>>);
+pub(super) struct LastRead(Mutex<VecDeque<(PeerAddress, SocketAddr)>>);
 
 impl LastRead {
     /// Notes where a request is about to go. Fails if the last one for that name went elsewhere.
@@ -24,9 +28,13 @@ impl LastRead {
         {
             return Ok(());
         }
-        let last =
-            self.0.lock().unwrap_or_else(PoisonError::into_inner).replace((to.clone(), reached));
-        match last.filter(|(name, former)| name == to && *former != reached) {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let last = all.iter().position(|(name, _)| name == to).and_then(|at| all.remove(at));
+        if all.len() >= NAMES_MAX {
+            all.pop_front();
+        }
+        all.push_back((to.clone(), reached));
+        match last.filter(|(_, former)| *former != reached) {
             Some((_, former)) => Err(Failed::new(
                 RpcFailure::Disconnected,
                 format!("its name has moved from {former} to {reached}"),
