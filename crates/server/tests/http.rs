@@ -235,6 +235,18 @@ fn slow_requests_are_dropped() {
 }
 
 #[test]
+fn client_that_closes_its_side_gets_the_response() {
+    let http = TestHttp::start(HttpLimits::default(), &Dialect::ALL);
+    for _ in 0..50 {
+        let mut stream = http.connect();
+        stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
+        stream.shutdown(std::net::Shutdown::Write).unwrap();
+        let response = std::io::read_to_string(stream).unwrap();
+        assert!(response.starts_with("HTTP/1.0 200"), "{response}");
+    }
+}
+
+#[test]
 fn livez_answers_while_others_hold_all_connections() {
     // No time limit is reached in this test. Health checks get a connection only because others are closed for them.
     let long = Duration::from_secs(600);

@@ -158,6 +158,8 @@ async fn converse(
             .max_headers(FIELDS_MAX)
             .max_buf_size(HEAD_MAX_BYTES)
             .title_case_headers(true)
+            // `nc -N` and `socat` close their side right after the request.
+            .half_close(true)
             .serve_connection(TokioIo::new(stream), service)
     );
     loop {
