@@ -2,6 +2,7 @@
 
 use crate::Entry;
 use crate::records::ConvertedMetadata;
+use crate::strict_values::{plain_quota, plain_setting};
 use quorate_base::Uuid;
 use quorate_config::table::may_hold_secret;
 use quorate_metadata::{ApplyError, ConfigResourceKind, Image, QuotaEntity};
@@ -67,6 +68,7 @@ fn reduced(record: MetadataRecord) -> Option<MetadataRecord> {
             if !has_place.contains(&it.resource_type) {
                 return None;
             }
+            it.value = it.value.map(|value| plain_setting(&it.name, &value).into());
             if may_hold_secret(it.name.as_str()) {
                 it.value = Some(SECRET.into());
             }
@@ -78,7 +80,8 @@ fn reduced(record: MetadataRecord) -> Option<MetadataRecord> {
             it.id = id_of(&it);
             R::AccessControlEntry(it)
         }
-        R::ClientQuota(it) => {
+        R::ClientQuota(mut it) => {
+            it.value = plain_quota(&it.key, it.value);
             let parts = it.entity.iter();
             let parts =
                 parts.map(|it| ((&it.entity_type).into(), it.entity_name.as_ref().map(Into::into)));

@@ -1,6 +1,7 @@
 //! The znodes in which Kafka stores the metadata of an image: the opposite of [`crate::convert`].
 
 use crate::records::{DEFAULT, LITERAL, OPERATIONS, PREFIXED};
+use crate::strict_values::{plain_quota, plain_setting};
 use crate::znodes::{ACL_TYPES, path};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -239,14 +240,16 @@ fn config(image: &Image, resource: &ConfigResource) -> Option<Value> {
         _ => settings.is_some(),
     };
     let settings = settings.into_iter().flatten();
-    let settings = settings.map(|(name, value)| (name.to_string(), value.as_str().into()));
+    let settings =
+        settings.map(|(name, value)| (name.to_string(), plain_setting(name, value).into()));
     exists.then(|| config_data(settings.collect()))
 }
 
 fn quotas(image: &Image, entity: &QuotaEntity) -> Option<Value> {
     let limits = image.client_quotas.get(entity).into_iter().flatten();
-    let mut all: Map<String, Value> =
-        limits.map(|(key, limit)| (key.to_string(), quota_text(*limit).into())).collect();
+    let mut all: Map<String, Value> = limits
+        .map(|(key, limit)| (key.to_string(), quota_text(plain_quota(key, *limit)).into()))
+        .collect();
     if let [(kind, Some(user))] = entity.parts()
         && *kind == "user"
     {

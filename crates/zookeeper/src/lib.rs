@@ -8,6 +8,7 @@ mod layout;
 mod parse;
 mod records;
 mod rights;
+mod strict_values;
 mod write;
 mod znodes;
 

@@ -280,3 +280,50 @@ fn comparison_finds_old_producer_ids_and_can_leave_out_secrets() {
     let [all, part] = [all, part].map(|it| without_secrets(&it).expect("applies"));
     assert_eq!(records(&all), records(&part));
 }
+
+/// Stores the image's znodes in the recorded cluster, with this record added. Returns their texts, if the comparison finds no difference.
+fn written_with(record: MetadataRecord) -> String {
+    use quorate_zookeeper::{Entry, comparable_quorum, comparable_zookeeper};
+    let converted = |server: &BTreeMap<String, Znode>| {
+        let znodes = read(server).0;
+        convert(&znodes, &ClusterState::new(&znodes))
+    };
+    let mut server = server(BEFORE);
+    let before = comparable_zookeeper(&converted(&server)).expect("applies");
+    let mut after = before.clone();
+    after.apply(&record).expect("applies");
+    let mut texts = String::new();
+    for entry in Entry::changed(before.diff(&after)) {
+        let data = entry.data(&after, 1).expect("it exists").to_string();
+        texts += &data;
+        let node = Znode { data: data.into_bytes(), version: 1, is_ephemeral: false };
+        server.insert(entry.path().expect("a path"), node);
+    }
+    let sides = [comparable_quorum(&after), comparable_zookeeper(&converted(&server))];
+    let [quorum, zookeeper] = sides.map(|it| it.expect("applies").content_hash());
+    assert_eq!(quorum, zookeeper, "{texts}");
+    texts
+}
+
+#[test]
+fn byte_rate_is_written_as_a_whole_number() {
+    use quorate_protocol::records::{ClientQuotaRecord, client_quota_record::EntityData};
+    let (entity_type, entity_name) = ("user".into(), Some("eve".into()));
+    let entity = vec![EntityData { entity_type, entity_name, ..Default::default() }];
+    let (key, value) = ("producer_byte_rate".into(), 0.1 * 3.0 * 1e7);
+    let text = written_with(ClientQuotaRecord { entity, key, value, ..Default::default() }.into());
+    assert!(text.contains(r#""producer_byte_rate":"3000000""#), "{text}");
+}
+
+#[test]
+fn throttled_replicas_are_written_without_blanks() {
+    let record = quorate_protocol::records::ConfigRecord {
+        resource_type: quorate_metadata::ConfigResourceKind::Topic as i8,
+        resource_name: "orders".into(),
+        name: "leader.replication.throttled.replicas".into(),
+        value: Some(" 0:11 ,, 1:11".into()),
+        ..Default::default()
+    };
+    let text = written_with(record.into());
+    assert!(text.contains(r#":"0:11,1:11""#), "{text}");
+}
