@@ -42,6 +42,9 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
         parsed.words().into_iter().chain(parsed.values("files").map(str::to_owned)).collect();
     let files: Vec<&str> =
         lists.iter().flat_map(|list| list.split(',')).filter(|name| !name.is_empty()).collect();
+    if files.is_empty() {
+        return Err(Failure::usage("no file is named; see quorate dump --help"));
+    }
     match dump_all(&files, format) {
         0 => Ok(()),
         exit_code => Err(Failure { message: String::new(), exit_code }),
@@ -81,6 +84,10 @@ enum Format {
 enum DumpError {
     #[error("cannot be read: {0}")]
     Input(io::Error),
+    #[error(
+        "is not a regular file. Name a segment or a snapshot; save the output of a pipe to a file first"
+    )]
+    NoFile,
     #[error("the output cannot be written: {0}")]
     Output(io::Error),
     #[error("damaged {0}")]
@@ -93,7 +100,11 @@ enum DumpError {
 
 fn dump(name: &str, format: Format, out: &mut impl Write) -> Result<(), DumpError> {
     let file = File::open(name).map_err(DumpError::Input)?;
-    let size = file.metadata().map_err(DumpError::Input)?.len();
+    let about = file.metadata().map_err(DumpError::Input)?;
+    if !about.is_file() {
+        return Err(DumpError::NoFile);
+    }
+    let size = about.len();
     let mut input = BufReader::with_capacity(1 << 20, file);
     match format {
         Format::Text => writeln!(out, "{name}"),

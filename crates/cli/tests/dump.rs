@@ -121,3 +121,11 @@ fn snapshot_without_its_footer_is_damaged() {
         assert!(String::from_utf8_lossy(&output.stderr).contains("without a footer"));
     }
 }
+
+#[test]
+fn pipe_does_not_count_as_a_whole_file() {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
+    let output = command.args(["dump", "/dev/stdin"]).stdin(std::process::Stdio::piped()).output();
+    assert_eq!(output.unwrap().status.code(), Some(1));
+    assert_eq!(dump(&[","]).status.code(), Some(2));
+}

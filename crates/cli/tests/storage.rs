@@ -379,3 +379,25 @@ fn proxy_is_no_voter_to_join() {
     format(&node, &["-g", "--only-join"]).assert_err(3, "no other voter responds");
     format(&node, &["-g", "--only-join"]).assert_err(3, &format!("a voter may run at {address}"));
 }
+
+#[test]
+fn new_directories_are_not_the_same_metadata() {
+    let [one, two] = [1, 2].map(Node::standalone);
+    let [one, two] = [&one, &two].map(|it| it.dir().display().to_string());
+    crate::support::quorate(&["diff", &one, &two]).assert_err(2, "it has no records");
+}
+
+#[test]
+fn user_for_a_joining_controller_is_reported_as_not_added() {
+    let user = ["--add-scram", "SCRAM-SHA-512=[name=bob,password=two]"];
+    format(&Node::dynamic(1), &[&["-N"], &user[..]].concat()).assert_err(0, "adds no user");
+    assert!(
+        !format(&Node::dynamic(1), &[&["-s"], &user[..]].concat()).err.contains("adds no user")
+    );
+}
+
+#[test]
+fn feature_with_two_levels_is_refused() {
+    let twice = ["-s", "-f", "group.version=1", "-f", "group.version=0"];
+    format(&Node::dynamic(1), &twice).assert_err(2, "two levels");
+}

@@ -105,7 +105,11 @@ impl Source {
     /// The highest offset of the source. A snapshot has only one.
     fn end(&self, timeout: Duration) -> Result<Offset, CompareError> {
         match self {
-            Source::Directory(_) => self.load(None, timeout).map(|it| it.at.offset),
+            Source::Directory(_) => match self.load(None, timeout)?.at.offset {
+                // It has only the voters from its format. At offset 0, all logs are the same.
+                0 => Err(self.without_records()),
+                end => Ok(end),
+            },
             Source::Snapshot(path) => Ok(snapshot_id(path).offset),
             Source::Quorum { address, client } => {
                 let mut live =
@@ -114,6 +118,10 @@ impl Source {
                 Ok(live.applied().offset)
             }
         }
+    }
+
+    fn without_records(&self) -> CompareError {
+        CompareError::Unusable { name: self.name(), why: "it has no records".to_owned() }
     }
 
     fn live(&self, source: LiveError) -> CompareError {
@@ -140,7 +148,7 @@ impl Source {
                         wanted,
                         why: format!("its log starts at offset {start}"),
                     },
-                    None if problems.is_empty() => unusable("it has no records".to_owned()),
+                    None if problems.is_empty() => self.without_records(),
                     None => unusable(problems.join("; ")),
                 })?
             }

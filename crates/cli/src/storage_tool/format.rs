@@ -25,6 +25,8 @@ use std::sync::Arc;
 
 /// The levels of kraft.version that a dynamic voter formatted here supports.
 const KRAFT_VERSIONS: (i16, i16) = (0, 1);
+const ADD_USERS: &str = "Add users to the running cluster: kafka-configs.sh --alter --entity-type users --entity-name NAME \
+     --add-config 'SCRAM-SHA-512=[password=PASSWORD]'";
 
 /// Formats the directories of a node.
 pub fn run(args: &Parsed) -> Result<(), Failure> {
@@ -47,6 +49,7 @@ pub fn run(args: &Parsed) -> Result<(), Failure> {
     if args.has("only-join") && !is_formatted && !replaces_disk {
         return Err(existing::nothing_to_join(&config));
     }
+    let only_joins = replaces_disk || args.has("no-initial-controllers") || !config.is_controller;
     let levels = levels::decide(args.value("release-version"), args.values("feature"), dynamic)
         .map_err(Failure::usage)?;
     let mut records = levels.records();
@@ -87,6 +90,10 @@ pub fn run(args: &Parsed) -> Result<(), Failure> {
     let is_new = |dir: &FormattedDir| dir.formatted_now && dir.role != DirRole::Data;
     if !done.iter().any(is_new) {
         report_unused_options(args);
+    } else if args.has("add-scram") && only_joins {
+        eprintln!(
+            "note: --add-scram adds no user to the cluster, because this node only joins it. {ADD_USERS}"
+        );
     }
     if done.iter().all(|dir| !dir.formatted_now) {
         outln!("All of the log directories are already formatted.");
@@ -209,9 +216,7 @@ fn report_unused_options(args: &Parsed) {
     };
     if args.has("add-scram") {
         eprintln!(
-            "WARNING: --add-scram had no effect: the metadata directory was formatted earlier, so no \
-             SCRAM user was added. Add users to the running cluster: kafka-configs.sh --alter \
-             --entity-type users --entity-name NAME --add-config 'SCRAM-SHA-512=[password=PASSWORD]'"
+            "WARNING: --add-scram had no effect: the metadata directory was formatted earlier, so no SCRAM user was added. {ADD_USERS}"
         );
     }
     let levels = given(&["release-version", "feature"]);

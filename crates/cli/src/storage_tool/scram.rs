@@ -103,7 +103,7 @@ pub fn credential(
     })
 }
 
-/// `key=value` separated by commas; a value in double quotes may contain commas.
+/// `key=value` separated by commas; a value in double quotes may contain commas, and keeps its blanks.
 fn parse_fields(text: &str) -> Result<Fields, String> {
     let mut fields = Fields::default();
     let mut rest = text.trim();
@@ -116,9 +116,12 @@ fn parse_fields(text: &str) -> Result<Fields, String> {
                 let end = quoted.split_once('"');
                 end.ok_or_else(|| format!("The quoted value of '{}' does not end", key.trim()))?
             }
-            None => after.split_at(after.find(',').unwrap_or(after.len())),
+            None => {
+                let (value, after) = after.split_at(after.find(',').unwrap_or(after.len()));
+                (value.trim(), after)
+            }
         };
-        set(&mut fields, key.trim(), value.trim())?;
+        set(&mut fields, key.trim(), value)?;
         let after = after.trim_start();
         rest = match after.strip_prefix(',') {
             Some(next) => next.trim_start(),
@@ -178,6 +181,13 @@ mod tests {
         assert_eq!((record.mechanism, record.iterations), (1, 4096));
         assert_eq!(record.stored_key[..8], [143, 119, 79, 171, 200, 171, 232, 233]);
         assert_eq!(record.server_key[..8], [85, 123, 172, 57, 221, 62, 121, 58]);
+    }
+
+    #[test]
+    fn quoted_password_keeps_its_blanks() {
+        let key = |it| parse(&format!("SCRAM-SHA-256=[name=a,password={it}]")).unwrap().stored_key;
+        assert_ne!(key("\"b \""), key("b"));
+        assert_eq!(key(" b "), key("\"b\""));
     }
 
     #[test]
