@@ -175,10 +175,13 @@ pub struct VoteLimits {
 /// A log that a tool has written, and that no other node and no client has used since. Nobody relies on it yet, so its node can still
 /// give way if the tool was run by mistake.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
+#[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
 pub enum UnusedLog {
     /// `quorate recover` has written it.
-    Recovered,
+    Recovered {
+        /// The last epoch of the log that it has kept. A quorum in an earlier epoch lacks records that may have been used.
+        from_epoch: Epoch,
+    },
     /// `quorate restore` has written it. The backup still has all its metadata.
     Restored,
 }

@@ -2,6 +2,7 @@
 
 use crate::support::three::{Controller, three_with};
 use crate::support::{Node, Server, decides, quorate, register, wait_for};
+use quorate_client::{Admin, NewTopic};
 
 /// Controller 1 is down and recovered. Returns the processes of the others, which have a leader.
 fn recover_first(all: &[Controller]) -> Vec<Server> {
@@ -41,6 +42,9 @@ fn unused_recovery_leaves_the_majority_working() {
     let _majority = recover_first(&all);
     let alone = start_alone(&all, &[]);
     await_warning(&all[0]);
+    wait_for("it leads", || decides(&all[0].address).then_some(()));
+    let mut admin = Admin::connect(&all[0].address).unwrap();
+    assert!(admin.create_topic(NewTopic::new("no broker", 1, 1)).is_err(), "a refusal is no use");
     await_change(&all[1..]);
     drop(alone);
     let mut alone = start_alone(&all, &all[1..]);

@@ -12,3 +12,4 @@ mod interruptions;
 mod recovery;
 mod recovery_of_bad_disks;
 mod recovery_of_bad_segments;
+mod unused_recovery;

@@ -304,12 +304,16 @@ impl Node {
         if handler(&request) != Handler::Raft {
             self.note_forwarded_change(token, &context, &request);
             // A standby may still take this node for its leader from before the recovery.
-            let is_use = effect(&request) != Effect::Nothing
+            let may_be_use = self.raft.is_unused()
+                && self.is_active()
+                && effect(&request) != Effect::Nothing
                 && !matches!(request, ControllerRequest::ControllerRegistration(_));
-            if is_use && self.raft.is_unused() && self.is_active() {
+            self.step_controller(now, ControllerEvent::Request { token, context, request });
+            if may_be_use && !self.has_ended_without_records(token) {
+                // Raft's actions are executed before those of the controller.
                 self.step_raft(now, RaftEvent::ChangeRequested);
             }
-            return self.step_controller(now, ControllerEvent::Request { token, context, request });
+            return;
         }
         if let Some(response) = self.admit(now.time, &context, &request) {
             return self.from_controller.push_back(ControllerAction::Respond { token, response });
@@ -333,6 +337,14 @@ impl Node {
             request,
         };
         self.step_raft(now, event);
+    }
+
+    /// Whether the controller's last step has refused this request, or found nothing to change. One that waits may still write records.
+    fn has_ended_without_records(&self, request: RequestId) -> bool {
+        let is_response =
+            |it: &_| matches!(it, ControllerAction::Respond { token, .. } if *token == request);
+        let appends = |it: &_| matches!(it, ControllerAction::Append { .. });
+        self.from_controller.iter().any(is_response) && !self.from_controller.iter().any(appends)
     }
 
     fn on_peer_response(&mut self, now: Now, rpc: u64, result: Result<AnyResponse, RpcFailure>) {

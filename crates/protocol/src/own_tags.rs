@@ -21,12 +21,14 @@ pub const LACKS_PASS: u32 = 20_485;
 /// In a DescribeQuorum response of an only voter: the offset after the last change of the voters, as an i64.
 pub const ALONE_SINCE: u32 = 20_486;
 /// In the same response of any other replica, if it has committed a set of several voters: its committed offset and epoch,
-/// as an i64 and an i32.
+/// as an i64 and an i32. An i64 follows: the voters have not changed after this offset.
 pub const SEVERAL_UNTIL: u32 = 20_487;
 /// In the response to BeginQuorumEpoch, without content: a response of this leader is arriving.
 pub const RECEIVING: u32 = 20_488;
 /// In a FetchSnapshot response at kraft.version 0: the ids in the leader's current list, each as an i32.
 pub const CURRENT_LIST: u32 = 20_489;
+/// In a DescribeQuorum response, without content: nobody has used this log since it was recovered or restored.
+pub const UNUSED: u32 = 20_490;
 
 /// All of these. The fuzzer sends each one.
-pub const ALL: RangeInclusive<u32> = VOTER_DIRECTORIES..=CURRENT_LIST;
+pub const ALL: RangeInclusive<u32> = VOTER_DIRECTORIES..=UNUSED;

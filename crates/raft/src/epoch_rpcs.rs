@@ -233,6 +233,7 @@ impl Raft {
         self.note_fellow_voter(leader, epoch);
         let is_me = !self.is_looking_before_leading()
             && !self.spares_earlier_leader(epoch)
+            && !self.hides_recovery_from(epoch)
             && self.is_me(NodeId::known(request.voter_id), partition.voter_directory_id)
             && !self.is_of_stranger(leader, epoch, partition.voter_directory_id)
             && !self.rules_out_a_leader_in(epoch);
@@ -342,7 +343,10 @@ impl Raft {
         partition: &end_request::PartitionData,
     ) -> Option<ErrorCode> {
         let (leader, epoch) = (NodeId(partition.leader_id), partition.leader_epoch);
-        if self.is_of_other_quorum(leader, epoch) || self.spares_earlier_leader(epoch) {
+        if self.is_of_other_quorum(leader, epoch)
+            || self.spares_earlier_leader(epoch)
+            || self.hides_recovery_from(epoch)
+        {
             return Some(ErrorCode::InvalidVoterKey);
         }
         if let Some(error) = self.validate_leader(cx, leader, epoch) {

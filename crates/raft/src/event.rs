@@ -130,7 +130,7 @@ pub enum Event {
         /// Whether the committed metadata has such a broker that is not fenced.
         runs: bool,
     },
-    /// Leader only: a client or a broker has requested a change. Send it before the records and the response, while
+    /// Leader only: a client or a broker has requested a change that is not refused. Send it before the records and the response, while
     /// [`crate::Raft::is_unused`] is true.
     ChangeRequested,
     /// Leader only: raise the finalized kraft.version (0 to 1). `Action::KraftVersionUpgrade` follows.

@@ -107,14 +107,16 @@ impl Raft {
             && self.history.at(floor).len() > 1
             && self.kraft_version() > 0
         {
-            let bytes = [&floor.to_be_bytes()[..], &epoch.to_be_bytes()].concat();
+            let changed = self.history.last_change().unwrap_or(0);
+            let bytes =
+                [&floor.to_be_bytes()[..], &epoch.to_be_bytes(), &changed.to_be_bytes()].concat();
             tags.insert(SEVERAL_UNTIL, bytes.into());
         }
     }
 
     /// Whether a controller has committed several voters after the point since which this replica is alone.
     fn is_outgrown_by(&self, other: &PartitionData) -> bool {
-        let until = several_until(other);
+        let until = several_until(other).filter(|_| !self.has_replaced_voters_of(other));
         // Voters that a recovery has left behind may have longer logs, but of earlier epochs.
         until.zip(self.mark.alone_since).is_some_and(|(until, since)| {
             until.offset >= since.offset && until.epoch >= since.epoch.max(self.last_recovery())
@@ -127,20 +129,27 @@ impl Raft {
             several_until(other).zip(self.mark.alone_since).is_some_and(|(until, since)| {
                 until.offset < since.offset && until.epoch <= since.epoch
             });
-        other.leader_epoch == 0 || is_outdated
+        other.leader_epoch == 0 || is_outdated || self.has_replaced_voters_of(other)
+    }
+
+    /// Whether a controller has voters that this replica once had too, and has seen no change since this replica is alone. Then it
+    /// runs on an old copy. Its log may still be the longer one, because such copies can elect a leader.
+    pub(crate) fn has_replaced_voters_of(&self, other: &PartitionData) -> bool {
+        let mut ids = other.current_voters.iter().map(|voter| NodeId(voter.replica_id));
+        let changed = alone_since(other).or_else(|| last_change(other));
+        changed.zip(self.mark.alone_since).is_some_and(|(changed, since)| changed < since.offset)
+            && ids.any(|id| id != self.config.node_id && self.has_known_directory(id))
     }
 
     /// Whether a leader has been the only voter since an offset after which this replica has committed other voters. Then that
     /// leader runs on an old copy, however long its log has become since.
     pub(crate) fn has_outgrown(&self, described: &PartitionData) -> bool {
-        let told = described.unknown_tags.iter().find(|(tag, _)| *tag == ALONE_SINCE);
-        let since = told.and_then(|(_, it)| Some(Offset::from_be_bytes(it[..].try_into().ok()?)));
         let floor = self.committed_floor();
         let committed_voters = match self.kraft_version() {
             0 => self.current_list().len(),
             _ => self.history.at(floor).len(),
         };
-        since.is_some_and(|it| it <= floor)
+        alone_since(described).is_some_and(|it| it <= floor)
             && committed_voters > 1
             && !mutated!(self, TrustsOldLoneVoter)
     }
@@ -212,9 +221,21 @@ impl Raft {
     }
 }
 
+/// Since which offset a leader is the only voter.
+pub(crate) fn alone_since(other: &PartitionData) -> Option<Offset> {
+    let (_, bytes) = other.unknown_tags.iter().find(|(tag, _)| *tag == ALONE_SINCE)?;
+    Some(Offset::from_be_bytes(bytes[..].try_into().ok()?))
+}
+
 /// Up to where a controller has committed a set of several voters.
 fn several_until(other: &PartitionData) -> Option<OffsetAndEpoch> {
     let (_, bytes) = other.unknown_tags.iter().find(|(tag, _)| *tag == SEVERAL_UNTIL)?;
     let mut bytes = &bytes[..];
     Some(OffsetAndEpoch { offset: bytes.try_get_i64().ok()?, epoch: bytes.try_get_i32().ok()? })
+}
+
+/// After which offset a controller's several voters have not changed. It may be too high, if a snapshot has replaced the record.
+fn last_change(other: &PartitionData) -> Option<Offset> {
+    let (_, bytes) = other.unknown_tags.iter().find(|(tag, _)| *tag == SEVERAL_UNTIL)?;
+    bytes.get(12..)?.try_get_i64().ok()
 }

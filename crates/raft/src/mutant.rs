@@ -107,6 +107,8 @@ pub enum Mutant {
     OverlooksFirstUse,
     /// A node with an unused log tells its epoch to the leader of the earlier voters.
     DeposesEarlierLeader,
+    /// A recovered replica without a leader tells its epoch to the former voters.
+    LeaksRecoveredEpoch,
     /// Voters that were recovered together elect a leader without a look for the earlier voters.
     SeveralRecoveredAskNobody,
     /// A broker learns an epoch that only one voter has.

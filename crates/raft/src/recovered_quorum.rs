@@ -14,6 +14,7 @@
 
 use crate::Action;
 use crate::handler::AsFollower;
+use crate::mutant::mutated;
 use crate::raft::{Cx, Raft};
 use crate::role::RoleState;
 use bytes::{BufMut, Bytes, BytesMut};
@@ -66,6 +67,17 @@ impl Raft {
     /// restores can be close to each other.
     pub(crate) fn has_forgotten_recovery_since(&self, epoch: Epoch) -> bool {
         self.last_recovery().min(self.log.first_epoch()) > epoch.max(RECOVERY_EPOCH_GAP)
+    }
+
+    /// Whether a node in `epoch` must not learn this replica's epoch yet. It may be a voter that a recovery has given up. Only a leader
+    /// can show it that. With the epoch alone, such voters would elect a leader that looks later than the recovery.
+    pub(crate) fn hides_recovery_from(&self, epoch: Epoch) -> bool {
+        let has_leader =
+            self.is_leader() || matches!(&self.role, RoleState::Follower(it) if it.has_fetched);
+        !has_leader
+            && epoch > 0
+            && self.was_recovered_since(epoch)
+            && !mutated!(self, LeaksRecoveredEpoch)
     }
 
     /// Whether this quorum was recovered after that epoch.

@@ -85,7 +85,9 @@ impl Raft {
     /// leader. `fetcher` is the replica that a fetch names.
     pub(crate) fn leader_only(&self, fetcher: Option<ReplicaKey>, epoch: i32) -> Option<ErrorCode> {
         let known = self.epoch_for_fetcher(fetcher);
-        if epoch < known {
+        if self.hides_recovery_from(epoch) {
+            Some(ErrorCode::NotLeaderOrFollower)
+        } else if epoch < known {
             Some(ErrorCode::FencedLeaderEpoch)
         } else if epoch > known {
             Some(ErrorCode::UnknownLeaderEpoch)

@@ -23,7 +23,7 @@ use quorate_protocol::messages::describe_quorum_response::{PartitionData, Replic
 use quorate_protocol::messages::{
     DescribeQuorumRequest, DescribeQuorumResponse, describe_quorum_request as ask,
 };
-use quorate_protocol::own_tags::{LAST_RECOVERY, VOTER_DIRECTORIES};
+use quorate_protocol::own_tags::{LAST_RECOVERY, UNUSED, VOTER_DIRECTORIES};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -240,6 +240,9 @@ impl Raft {
         }
         tags.insert(VOTER_DIRECTORIES, bytes.freeze());
         self.add_voter_history(&mut tags);
+        if self.is_unused() {
+            tags.insert(UNUSED, Bytes::new());
+        }
         tags
     }
 }
@@ -324,7 +327,7 @@ fn key_of(described: &ReplicaState) -> ReplicaKey {
 }
 
 /// The voters in a leader's response that have directories.
-fn named_voters(described: &PartitionData) -> KnownVoters {
+pub(crate) fn named_voters(described: &PartitionData) -> KnownVoters {
     let listed = described.current_voters.iter().map(key_of);
     let tags = described.unknown_tags.iter().filter(|(tag, _)| *tag == VOTER_DIRECTORIES);
     let added = tags.flat_map(|(_, bytes)| bytes.chunks_exact(20)).filter_map(|voter| {

@@ -10,7 +10,7 @@
 use crate::mutant::mutated;
 use crate::raft::{Cx, Raft};
 use crate::role::RoleState;
-use quorate_base::{Epoch, NodeId};
+use quorate_base::{Epoch, NodeId, UnusedLog};
 
 impl Raft {
     /// True from a recovery or a restore until another replica or a client uses the log.
@@ -25,9 +25,17 @@ impl Raft {
         }
     }
 
+    /// How this log counts next to a quorum in `epoch`. A second recovery does not make the changes since the first one unused.
+    pub(crate) fn unused_next_to(&self, epoch: Epoch) -> Option<UnusedLog> {
+        self.unused
+            .filter(|it| !matches!(it, UnusedLog::Recovered { from_epoch } if epoch < *from_epoch))
+    }
+
     /// Whether a leader of `epoch` must not learn this replica's epoch. It belongs to the earlier voters, and would resign.
     pub(crate) fn spares_earlier_leader(&self, epoch: Epoch) -> bool {
-        self.is_unused() && self.was_recovered_since(epoch) && !mutated!(self, DeposesEarlierLeader)
+        self.unused_next_to(epoch).is_some()
+            && self.was_recovered_since(epoch)
+            && !mutated!(self, DeposesEarlierLeader)
     }
 
     /// Whether this is one of several voters with an unused log, and has not finished its search for the earlier ones.

@@ -106,6 +106,7 @@ impl Raft {
             OffsetAndEpoch { offset: request.last_offset, epoch: request.last_offset_epoch };
         let is_me = !self.note_grown_quorum(cx.now.time, (sender, epoch), remote)
             && !self.is_looking_before_leading()
+            && !self.hides_recovery_from(epoch)
             && self.is_me(voter, request.voter_directory_id)
             && !self.is_of_stranger(sender, epoch, request.voter_directory_id);
         if !is_me && !mutated!(self, LearnsFromStrangers) {

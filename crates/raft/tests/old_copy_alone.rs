@@ -2,6 +2,7 @@
 //! has other voters, and a longer log.
 
 use crate::replica::*;
+use quorate_protocol::own_tags;
 
 /// Node 1 leads alone. The others are configured, and not up yet.
 fn alone(configured: &[i32]) -> Replica {
@@ -206,5 +207,65 @@ fn empty_or_removed_voter_does_not_depose_the_only_one() {
         let actions = one.respond(calls(&actions)[0].0, leader_named(NodeId(-1), epoch));
         one.respond(calls(&actions)[0].0, without_leader(epoch, committed));
         assert_eq!(one.raft.is_leader(), leads, "epoch {epoch}");
+    }
+}
+
+/// The only voter has moved between nodes 1 and 2. Node 1 is alone since offset 2, and has committed up to 10.
+#[test]
+fn earlier_only_voter_gives_way_to_the_later_one() {
+    use crate::lone_voter::{leads, quorum_of, stops};
+    let recovered = quorate_base::RECOVERY_EPOCH_MARGIN;
+    for (other_since, other_end, other_recovery, gives_way) in
+        [(1i64, 500, 0, false), (5, 8, 0, true), (1, 8, recovered, true)]
+    {
+        let (mut one, actions) = Setup {
+            dynamic: true,
+            voters: vec![NodeId(1)],
+            bootstrap_servers: vec![("n2".to_owned(), 9093)],
+            committed: Some(at(10, 4)),
+            known_voters: [1, 2].map(key).to_vec(),
+            ..Setup::default()
+        }
+        .start();
+        let (rpc, _) = sent_fetch(&actions).expect("it asks who leads");
+        let rpc = sent_describe(&one.respond(rpc, leads(2, 4))).expect("it asks the leader");
+        let PeerResponse::DescribeQuorum(mut other) = quorum_of(2, 4, other_end) else { panic!() };
+        let tags = &mut other.topics[0].partitions[0].unknown_tags;
+        let former = [&1i32.to_be_bytes()[..], &directory(NodeId(1)).as_u128().to_be_bytes()];
+        tags.insert(own_tags::VOTER_DIRECTORIES, former.concat().into());
+        tags.insert(own_tags::ALONE_SINCE, other_since.to_be_bytes().to_vec().into());
+        tags.insert(own_tags::LAST_RECOVERY, other_recovery.to_be_bytes().to_vec().into());
+        let actions = one.respond(rpc, PeerResponse::DescribeQuorum(other));
+        assert_eq!(stops(&actions), gives_way, "{other_since}, {other_recovery}");
+    }
+}
+
+/// Node 1 is alone since offset 2. Nodes 2 and 3 have elected a leader, and their log is longer.
+#[test]
+fn only_voter_does_not_stop_for_old_copies_of_removed_ones() {
+    use crate::lone_voter::{leads, stops};
+    for (last_change, gives_way) in [(1i64, false), (7, true)] {
+        let (mut one, actions) = Setup {
+            dynamic: true,
+            voters: vec![NodeId(1)],
+            bootstrap_servers: vec![("n2".to_owned(), 9093)],
+            committed: Some(at(10, 4)),
+            known_voters: [1, 2, 3].map(key).to_vec(),
+            has_topics: true,
+            ..Setup::default()
+        }
+        .start();
+        let (rpc, _) = sent_fetch(&actions).expect("it asks who leads");
+        let rpc = sent_describe(&one.respond(rpc, leads(2, 5))).expect("it asks the leader");
+        let PeerResponse::DescribeQuorum(mut other) = described_with_known_voters(2, 5) else {
+            panic!("another response")
+        };
+        let partition = &mut other.topics[0].partitions[0];
+        partition.high_watermark = 500;
+        let until = [&500i64.to_be_bytes()[..], &5i32.to_be_bytes(), &last_change.to_be_bytes()];
+        partition.unknown_tags.insert(own_tags::SEVERAL_UNTIL, until.concat().into());
+        let actions = one.respond(rpc, PeerResponse::DescribeQuorum(other));
+        assert_eq!(stops(&actions), gives_way);
+        assert!(format!("{actions:?}").contains("may be the last copy"), "{actions:?}");
     }
 }

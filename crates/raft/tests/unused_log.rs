@@ -3,7 +3,10 @@
 use crate::lone_voter::{leads, quorum_of, stops, two_voters, unused};
 use crate::replica::*;
 use quorate_base::RECOVERY_EPOCH_MARGIN;
-use quorate_base::UnusedLog::{Recovered, Restored};
+use quorate_base::UnusedLog::{self, Restored};
+use quorate_protocol::own_tags::{UNUSED, VOTER_DIRECTORIES};
+
+const RECOVERED: UnusedLog = UnusedLog::Recovered { from_epoch: 2 };
 
 /// Node 1 was one of three voters, and is the only one now. Its configuration also names node 2.
 fn recovered(state: ElectionState) -> Setup {
@@ -39,9 +42,9 @@ fn stops_for(setup: Setup, quorum: PeerResponse) -> bool {
 
 /// Node 1 leads, because node 2 was out of reach.
 fn leading() -> Replica {
-    let (mut one, _) = start(recovered(unused(Recovered)));
+    let (mut one, _) = start(recovered(unused(RECOVERED)));
     let saved = one.until(Role::Leader);
-    assert!(persisted(&saved).iter().all(|it| it.unused == Some(Recovered)), "{saved:?}");
+    assert!(persisted(&saved).iter().all(|it| it.unused == Some(RECOVERED)), "{saved:?}");
     let rpc = one.last_fetch.expect("it looks again");
     one.step(Event::Response { rpc, result: Err(RpcFailure::Refused) });
     one.synced();
@@ -53,14 +56,14 @@ fn unused_backup_stops_for_any_leader() {
     for other in [two_voters(5), quorum_of(2, 3, 5), quorum_of(2, RECOVERY_EPOCH_MARGIN - 1, 5)] {
         let stranger = |state| Setup { known_voters: Vec::new(), ..recovered(state) };
         assert!(stops_for(stranger(unused(Restored)), other.clone()));
-        assert!(!stops_for(stranger(unused(Recovered)), other), "this may be the last copy");
+        assert!(!stops_for(stranger(unused(RECOVERED)), other), "this may be the last copy");
     }
 }
 
 #[test]
 fn unused_log_stops_for_earlier_voters_after_elections() {
     for (elections, other) in [(0, quorum_of(2, 3, 5)), (2, two_voters(5))] {
-        let state = ElectionState { epoch: RECOVERY_EPOCH_MARGIN + elections, ..unused(Recovered) };
+        let state = ElectionState { epoch: RECOVERY_EPOCH_MARGIN + elections, ..unused(RECOVERED) };
         assert!(stops_for(recovered(state), other));
     }
 }
@@ -106,7 +109,7 @@ fn first_use_is_saved_before_the_response() {
 
 /// Nodes 1 and 5 were recovered together.
 fn one_of_two() -> (Replica, Vec<Action>) {
-    start(Setup { voters: vec![NodeId(1), NodeId(5)], ..recovered(unused(Recovered)) })
+    start(Setup { voters: vec![NodeId(1), NodeId(5)], ..recovered(unused(RECOVERED)) })
 }
 
 #[test]
@@ -127,4 +130,60 @@ fn recovered_voter_does_not_delay_its_fellow_voter() {
     assert_eq!((response.vote_granted, response.leader_epoch), (true, next));
     one.begin(5, next);
     assert!(!one.raft.is_unused());
+}
+
+#[test]
+fn unused_log_stops_for_a_static_quorum_of_kafka() {
+    let PeerResponse::DescribeQuorum(mut other) = described(2, 3, None) else { panic!() };
+    other.topics[0].partitions[0].high_watermark = 5;
+    assert!(stops_for(recovered(unused(RECOVERED)), PeerResponse::DescribeQuorum(other)));
+}
+
+/// An earlier recovery has given up the voters in epoch 3, and this log was used in between.
+#[test]
+fn second_recovery_does_not_stop_for_voters_before_the_first() {
+    assert!(!stops_for(recovered(unused(UnusedLog::Recovered { from_epoch: 4 })), two_voters(5)));
+}
+
+#[test]
+fn only_voter_does_not_stop_for_an_unused_recovery() {
+    let mut request = describe_request();
+    request.topics[0].partitions[0].unknown_tags.insert(VOTER_DIRECTORIES, Bytes::new());
+    let actions = leading().ask(2, PeerRequest::DescribeQuorum(request));
+    let AnyResponse::DescribeQuorum(told) = answered(&actions) else { panic!("{actions:?}") };
+    assert!(told.topics[0].partitions[0].unknown_tags.iter().any(|(tag, _)| tag == UNUSED));
+    for is_unused in [false, true] {
+        let PeerResponse::DescribeQuorum(mut other) = quorum_of(2, RECOVERY_EPOCH_MARGIN, 500)
+        else {
+            panic!("another response")
+        };
+        if is_unused {
+            other.topics[0].partitions[0].unknown_tags.insert(UNUSED, Bytes::new());
+        }
+        let setup = Setup { last_recovery: Some(0), ..recovered(epoch(4)) };
+        assert_eq!(stops_for(setup, PeerResponse::DescribeQuorum(other)), !is_unused);
+    }
+}
+
+/// With that epoch, the former voters would elect a leader that looks later than the recovery.
+#[test]
+fn recovered_voter_tells_its_epoch_only_with_a_leader() {
+    let voters = vec![NodeId(1), NodeId(5)];
+    let (mut one, _) = start(Setup { voters, ..recovered(epoch(RECOVERY_EPOCH_MARGIN)) });
+    let told = |one: &mut Replica| {
+        let fetched = answered(&one.ask(18, PeerRequest::Fetch(fetch_by(key(-1), 4, 10, 4))));
+        let (AnyResponse::Fetch(fetched), AnyResponse::BeginQuorumEpoch(begun)) =
+            (fetched, answered(&one.begin(2, 4).1))
+        else {
+            panic!("other responses")
+        };
+        [
+            fetched.responses[0].partitions[0].current_leader.leader_epoch,
+            begun.topics[0].partitions[0].leader_epoch,
+            one.vote(pre_vote(2, 4)).0.leader_epoch,
+        ]
+    };
+    assert_eq!(told(&mut one), [0, 4, 4]);
+    one.lead();
+    assert_eq!(told(&mut one), [one.raft.epoch(); 3]);
 }

@@ -199,6 +199,24 @@ fn the_clusters_own_nodes_get_in_while_strangers_hold_all_places() {
     }
 }
 
+#[test]
+fn flood_from_the_machine_of_a_node_closes_no_other_client() {
+    let mut few = limits();
+    few.max_connections = 100;
+    let voters = [(NodeId(2), ["127.0.0.2".parse().unwrap()].into())].into();
+    let context = TestEdge::start_with(few, Security::none(), voters);
+    let mut administrator = context.client();
+    administrator.send(&AnyRequest::Fetch(FetchRequest::default()), 17, 1);
+    context.wait_until("its request is being served", || context.parked() == 1);
+    let mut flood: Vec<Client> = (0..99).map(|_| context.client_from([127, 0, 0, 2])).collect();
+    flood.iter_mut().for_each(|it| it.send(&AnyRequest::Fetch(FetchRequest::default()), 17, 1));
+    context.wait_until("all places are taken", || context.parked() == 100);
+    let mut one_more = context.client_from([127, 0, 0, 2]);
+    assert!(one_more.is_closed_by_server());
+    context.answer_parked();
+    assert_eq!(administrator.receive(ApiKey::Fetch, 17).0, 1);
+}
+
 fn envelope(inner: &AnyRequest, version: i16) -> AnyRequest {
     AnyRequest::Envelope(EnvelopeRequest {
         request_data: encode_request(inner, version, 5, Some("inner".into())).unwrap(),

@@ -91,6 +91,7 @@ const IN_RAFT: &[Search<quorate_raft::Mutant>] = {
         (LeadsAfterFailedCall, 0..100, Some(FormatsAlone)),
         (RestoredLeadsAnyway, 0..100, Some(RestoresAlone)),
         (OverlooksFirstUse, 0..100, Some(StartsFormerVoters)),
+        (LeaksRecoveredEpoch, 0..200, Some(StartsFormerVoters)),
         (DeposesEarlierLeader, 0..100, Some(RecoversUnreachable)),
         (SeveralRecoveredAskNobody, 0..100, Some(RecoversUnreachable)),
         (StaticVoterHidesAge, 0..1_000, Some(PutsFirstDiskBack)),

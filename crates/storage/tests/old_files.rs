@@ -108,7 +108,7 @@ fn dynamic_voter_gets_no_second_directory_id() {
 
 #[test]
 fn log_counts_as_used_after_kafka_has_run() {
-    let unused = Some(quorate_base::UnusedLog::Recovered);
+    let unused = Some(quorate_base::UnusedLog::Recovered { from_epoch: 1 });
     let disk = handed_back(ElectionState { unused, ..Default::default() });
     disk.remove(QUORUM_STATE.as_ref()).unwrap();
     assert_eq!(open(&disk, 1).unwrap().election.unused, None);

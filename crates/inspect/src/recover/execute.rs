@@ -9,7 +9,7 @@ use super::owner::Owner;
 use super::plan::{Candidate, NewVoters, Plan, is_whole};
 use crate::finding::Kind;
 use bytes::Bytes;
-use quorate_base::{CommittedMark, Epoch, Offset, OffsetAndEpoch};
+use quorate_base::{CommittedMark, Offset, UnusedLog};
 use quorate_metadata::Image;
 use quorate_protocol::batch::{encode_control_batch, encode_data_batch};
 use quorate_protocol::control::ControlRecord;
@@ -161,10 +161,10 @@ fn change(
     for (it, new) in logs {
         new.put_in_place()?;
         // The kept log counts as committed from now on, and nothing after it.
-        mark_committed(&disk, &it.directory, plan.end, plan.epoch)?;
+        mark_committed(&disk, it, plan)?;
         // Now it has the new voters, and every record of the recovered quorum.
         let (state, version) = new_vote(plan, false);
-        let state = ElectionState { unused: Some(quorate_base::UnusedLog::Recovered), ..state };
+        let state = ElectionState { unused: unused_log(plan), ..state };
         let votes = VoteStore::new(disk.clone(), &it.directory, &it.directory.join(METADATA_DIR));
         votes.save(&state, version)?;
         remove_unfinished(&it.directory)?;
@@ -183,6 +183,15 @@ fn change(
         written.push(it.directory.join(COMMITTED));
     }
     Ok(())
+}
+
+/// `None` if the kept log has refused a leader. It may be the last copy of committed records then, and must not give way.
+fn unused_log(plan: &Plan) -> Option<UnusedLog> {
+    let kept = &plan.source().inspection;
+    let has_refused = kept.refused_epoch.or(kept.refused_recovery).is_some();
+    // A recovery of a log that is still unused adds nothing that anybody relies on.
+    let before = kept.vote.own.as_ref().and_then(|it| it.unused);
+    (!has_refused).then(|| before.unwrap_or(UnusedLog::Recovered { from_epoch: plan.end.epoch }))
 }
 
 /// The new epoch without a vote.
@@ -206,14 +215,13 @@ fn prepare_mark(disk: &Arc<dyn Disk>, root: &Path, plan: &Plan) -> Result<(), Ex
     Ok(store.save(CommittedMark { last_recovery, ..old.unwrap_or_default() })?)
 }
 
-fn mark_committed(
-    disk: &Arc<dyn Disk>,
-    root: &Path,
-    end: OffsetAndEpoch,
-    recovery: Epoch,
-) -> Result<(), ExecuteError> {
-    let mark = CommittedMark { last_recovery: Some(recovery), ..end.into() };
-    Ok(CommittedStore::new(disk.clone(), root).save(mark)?)
+/// The mark also names the former voters. The new log may have lost them in a snapshot, and its node must recognize their quorum.
+fn mark_committed(disk: &Arc<dyn Disk>, node: &Candidate, plan: &Plan) -> Result<(), ExecuteError> {
+    let former = plan.old_voters.iter().chain(&plan.source().inspection.known_voters);
+    let known = former.chain([&node.key]).filter(|it| it.directory_id.is_some());
+    let voters = Vec::from_iter(std::collections::BTreeSet::from_iter(known.copied()));
+    let mark = CommittedMark { last_recovery: Some(plan.epoch), voters, ..plan.end.into() };
+    Ok(CommittedStore::new(disk.clone(), &node.directory).save(mark)?)
 }
 
 /// The batches after the kept log: the new voter set, and the raised numbers.

@@ -105,7 +105,7 @@ impl ConnectionQuotas {
         let value = |name| image.configs.node_value(*node, name);
         let number = |name| value(name)?.parse::<usize>().ok();
         let nodes = image.cluster.broker_count() + image.cluster.controllers().count();
-        let kept = KEPT_FOR_OTHERS + KEPT_FOR_A_NODE * nodes;
+        let kept = needed_for(nodes);
         if let Some(total) = number("max.connections") {
             (limits.total, limits.kept) = (total, kept);
         }
@@ -119,6 +119,11 @@ impl ConnectionQuotas {
         }
         limits
     }
+}
+
+/// How many connections an address with this many of the cluster's nodes may need.
+pub(super) fn needed_for(nodes: usize) -> usize {
+    KEPT_FOR_OTHERS + KEPT_FOR_A_NODE * nodes
 }
 
 /// Raises the limit of open files to the maximum that the system allows, which may be above the default.

@@ -87,6 +87,12 @@ impl Members {
         self.has_voter(address) || is_at(&self.brokers, address)
     }
 
+    /// How many voters and brokers have this address.
+    pub fn count_at(&self, address: IpAddr) -> usize {
+        let (voters, brokers) = (self.voters.borrow(), self.brokers.borrow());
+        voters.values().chain(brokers.values()).filter(|all| all.contains(&address)).count()
+    }
+
     /// Whether a voter has this address.
     pub fn has_voter(&self, address: IpAddr) -> bool {
         is_at(&self.voters, address)

@@ -227,9 +227,10 @@ impl ConnectionContext {
             let members = self.members.addresses();
             let is_stranger = |it| !members.contains(&it);
             // Unknown clients cannot lock out the cluster's own nodes, however many connections they open, or how
-            // fast.
+            // fast. But any client may run on a node's machine, so that priority ends with what the nodes there need.
             let has_made_room = (!of_one
                 && !is_stranger(address)
+                && from_there < connection_quotas::needed_for(self.members.count_at(address))
                 && self.crowd.make_room(is_stranger, Duration::ZERO, true))
                 || self.crowd.make_room(|it| !of_one || it == address, SILENT_MIN, false)
                 || (!of_one && self.crowd.make_room_for(network, &members))

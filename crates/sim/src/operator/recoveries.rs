@@ -2,7 +2,7 @@
 
 use super::disks::{OFF, copy_log};
 use crate::options::Voters;
-use crate::world::{ROOT, SimEvent, World, voter};
+use crate::world::{Down, ROOT, SimEvent, World, voter};
 use quorate_base::{Attempt, CommittedMark, NodeId, RECOVERY_EPOCH_MARGIN, ReplicaKey, UnusedLog};
 use quorate_protocol::batch::encode_control_batch;
 use quorate_protocol::control::{ControlRecord, Voter};
@@ -49,9 +49,12 @@ impl World {
         // A static voter that lists only itself asks nobody. Several voters use each other's logs once they have a leader.
         if !is_dynamic || ids.len() == 1 && self.operator.prng.chance(2, 3) {
             self.lead_out_of_reach(first);
+        } else {
+            // The recovered voters would wait only ten seconds for that.
+            self.wait_until("the others have a leader", |it| it.active().is_some());
         }
         self.switch_on(&ids);
-        self.pass(Duration::from_secs(25));
+        self.pass(Duration::from_secs(if is_dynamic { 25 } else { 3 }));
         let works = |it: &NodeId| self.is_active(*it);
         assert!(
             !is_dynamic || !ids.iter().any(works),
@@ -65,8 +68,6 @@ impl World {
             self.cut(id, other);
             self.cut(other, id);
         }
-        // Requests of clients may still arrive.
-        self.pass(OFF);
         self.switch_on(&[id]);
         self.wait_until("both quorums lead", |it| it.is_active(id) && it.active().is_some());
         // The observers have to find their leader too.
@@ -102,8 +103,14 @@ impl World {
                 .into_iter()
                 .for_each(|name| self.remove_file(id, &Path::new(ROOT).join(name)));
         }
-        self.switch_on(&others);
-        self.wait_until("the former voters lead", |it| it.active().is_some());
+        if self.options.voter_count == 5 && self.operator.prng.chance(2, 3) {
+            // They start together with the recovered node, which waits for a machine that is gone.
+            self.hosts.get_mut(&others[0]).expect("it exists").down = Down::Machine;
+            self.switch_on(&others[1..]);
+        } else {
+            self.switch_on(&others);
+            self.wait_until("the former voters lead", |it| it.active().is_some());
+        }
         // From now on, it may not exit.
         self.hosts.get_mut(&id).expect("it exists").is_mistaken = false;
         self.switch_on(&[id]);
@@ -128,7 +135,7 @@ impl World {
         let (voters, granting_voters) = (ids.to_vec(), vec![first]);
         let mut records =
             vec![ControlRecord::LeaderChange { leader_id: first, voters, granting_voters }];
-        let unused = Some(UnusedLog::Recovered);
+        let unused = Some(UnusedLog::Recovered { from_epoch: end.epoch });
         let mut state = ElectionState { epoch, unused, ..ElectionState::default() };
         let version = if self.options.voters == Voters::Dynamic {
             let key = |id| ReplicaKey { id, directory_id: Some(self.hosts[&id].directory_id) };

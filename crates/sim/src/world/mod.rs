@@ -253,7 +253,7 @@ impl World {
         match happening {
             SimEvent::Arrive { call, from, to, life, api, version, bytes } => {
                 if !(self.healed && from == OPERATOR) {
-                    self.arrive(call, to, life, api, version, bytes);
+                    self.arrive(call, (from, to), life, api, version, bytes);
                 }
             }
             SimEvent::Answered { call, result, peer_down } => {

@@ -161,7 +161,7 @@ impl World {
     pub(super) fn arrive(
         &mut self,
         call: CallId,
-        to: NodeId,
+        (from, to): (NodeId, NodeId),
         life: u64,
         api: ApiKey,
         version: i16,
@@ -180,8 +180,7 @@ impl World {
         if host.hangs_until.is_some_and(|until| until > self.now) {
             return;
         }
-        let caller = self.network.calls.get(&call).map(|call| call.caller);
-        if caller.is_some_and(|caller| !self.hosts.contains_key(&caller)) && !self.is_member(to) {
+        if !self.hosts.contains_key(&from) && !self.is_member(to) {
             // A quorum that exists by mistake loses what it acknowledges to clients. So it refuses them, and they have
             // to look for the cluster.
             return self.fail_call(call, RpcFailure::Refused);
