@@ -397,7 +397,7 @@ fn user_for_a_joining_controller_is_reported_as_not_added() {
 }
 
 #[test]
-fn feature_with_two_levels_is_refused() {
+fn feature_with_two_levels_is_reported() {
     let twice = ["-s", "-f", "group.version=1", "-f", "group.version=0"];
-    format(&Node::dynamic(1), &twice).assert_err(2, "two levels");
+    format(&Node::dynamic(1), &twice).assert_err(0, "two levels, so 1 has no effect");
 }

@@ -39,11 +39,7 @@ pub fn decide<'a>(
     let mut asked: BTreeMap<Feature, i16> = BTreeMap::new();
     for text in features {
         let (name, level) = parse_feature(text)?;
-        if let Some(other) = asked.insert(find(name)?, level).filter(|it| *it != level) {
-            return Err(format!(
-                "--feature gives {name} two levels, {other} and {level}. Keep one."
-            ));
-        }
+        asked.insert(find(name)?, level);
     }
     let metadata_version = match (release, asked.remove(&Feature::MetadataVersion)) {
         (Some(_), Some(_)) => {

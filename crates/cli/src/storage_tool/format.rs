@@ -52,6 +52,7 @@ pub fn run(args: &Parsed) -> Result<(), Failure> {
     let only_joins = replaces_disk || args.has("no-initial-controllers") || !config.is_controller;
     let levels = levels::decide(args.value("release-version"), args.values("feature"), dynamic)
         .map_err(Failure::usage)?;
+    report_repeated_features(args);
     let mut records = levels.records();
     let mut credentials = Vec::new();
     for argument in args.values("add-scram") {
@@ -225,6 +226,17 @@ fn report_unused_options(args: &Parsed) {
             "note: {levels} had no effect: the metadata directory was formatted earlier. \
              kafka-features.sh shows and changes the levels of the running cluster"
         );
+    }
+}
+
+/// The last level counts, as in Kafka's tool. Scripts may rely on that.
+fn report_repeated_features(args: &Parsed) {
+    let mut levels = BTreeMap::new();
+    for (name, level) in args.values("feature").filter_map(|it| it.split_once('=')) {
+        let (name, level) = (name.trim(), level.trim());
+        if let Some(earlier) = levels.insert(name, level).filter(|it| *it != level) {
+            eprintln!("WARNING: --feature gives {name} two levels, so {earlier} has no effect");
+        }
     }
 }
 
