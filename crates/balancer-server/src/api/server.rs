@@ -215,7 +215,6 @@ impl Connections {
                 .header_read_timeout(HEAD_PATIENCE)
                 .max_headers(HEADERS_MAX)
                 .max_buf_size(HEAD_MAX_BYTES)
-                .half_close(true)
                 .serve_connection(TokioIo::new(stream), service)
         );
         tokio::select! {
