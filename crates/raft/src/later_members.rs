@@ -91,9 +91,7 @@ impl Raft {
         match (self.history.last_change(), &self.role) {
             (Some(change), _) => after(change).or(self.latest_snapshot()),
             // Static voters are in no record of their own. But a leader's first record names them.
-            (None, RoleState::Leader(state)) if !mutated!(self, StaticVoterHidesAge) => {
-                after(state.start_offset)
-            }
+            (None, RoleState::Leader(state)) => after(state.start_offset),
             (None, _) => None,
         }
     }

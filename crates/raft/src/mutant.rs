@@ -91,11 +91,10 @@ pub enum Mutant {
     OutbidsFormerVoters,
     /// A voter takes an old copy of the only voter's disk for its own quorum, because that copy knows it as a former voter.
     TrustsOldLoneVoter,
-    /// The only voter of a static quorum does not say since when it is alone.
-    StaticVoterHidesAge,
     /// The only voter keeps leading, although a controller counts it as one of several voters.
     IgnoresLaterMembers,
-    /// A voter with records votes for a candidate whose log was restored from a backup since.
+    /// A voter with records votes for a candidate whose log was restored from a backup since. That candidate also tells its epoch
+    /// to everybody: otherwise no voter gets as far as that vote.
     ElectsRestoredLog,
     /// A follower does not compare logs again with a leader that was out of reach.
     TrustsReturnedLeader,

@@ -77,7 +77,7 @@ impl Raft {
         !has_leader
             && epoch > 0
             && self.was_recovered_since(epoch)
-            && !mutated!(self, LeaksRecoveredEpoch)
+            && !mutated!(self, LeaksRecoveredEpoch | ElectsRestoredLog)
     }
 
     /// Whether this quorum was recovered after that epoch.

@@ -35,7 +35,7 @@ impl Raft {
     pub(crate) fn spares_earlier_leader(&self, epoch: Epoch) -> bool {
         self.unused_next_to(epoch).is_some()
             && self.was_recovered_since(epoch)
-            && !mutated!(self, DeposesEarlierLeader)
+            && !mutated!(self, DeposesEarlierLeader | ElectsRestoredLog)
     }
 
     /// Whether this is one of several voters with an unused log, and has not finished its search for the earlier ones.

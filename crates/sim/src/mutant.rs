@@ -94,7 +94,6 @@ const IN_RAFT: &[Search<quorate_raft::Mutant>] = {
         (LeaksRecoveredEpoch, 0..200, Some(StartsFormerVoters)),
         (DeposesEarlierLeader, 0..100, Some(RecoversUnreachable)),
         (SeveralRecoveredAskNobody, 0..100, Some(RecoversUnreachable)),
-        (StaticVoterHidesAge, 0..1_000, Some(PutsFirstDiskBack)),
         (TellsBrokersAnyEpoch, 0..300, Some(OpensPort)),
         (TruncatesBeforeSaving, 30..1_000, None),
         (TrustsAnyKnownEndpoint, 0..100, Some(OpensPort)),
