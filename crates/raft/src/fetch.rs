@@ -4,7 +4,7 @@ use crate::handler::AsLeader;
 use crate::log_view::FetchPosition;
 use crate::pass::Pass;
 use crate::raft::{Cx, Raft};
-use crate::responses::{NamedLeader, TOPIC, respond};
+use crate::responses::{TOPIC, respond};
 use crate::uncounted::{lacks_pass, voter_without_pass};
 use crate::voter_set::known_directory;
 use crate::{Action, LogRead, RequestId};
@@ -267,10 +267,8 @@ impl AsLeader<'_> {
         requested: &FetchParams,
         decision: Decision,
     ) {
-        let leader = match self.hides_recovery_from(requested.epoch) {
-            true => NamedLeader::unrelated(0),
-            false => self.leader_for_fetcher(requested.replica, &requested.listener),
-        };
+        let leader =
+            self.leader_for_fetcher(requested.replica, requested.epoch, &requested.listener);
         let mut partition = PartitionData {
             partition_index: 0,
             high_watermark: self.high_watermark_for_responses().unwrap_or(-1),

@@ -21,7 +21,9 @@ use crate::transfer::TransferRequest;
 use crate::uncalled::Calls;
 use crate::voter_set::VoterHistory;
 use crate::{Endpoint, LogBatch, PeerAddress, PeerRequest, PeerResponse, RpcFailure, Voter};
-use quorate_base::{CommittedMark, Epoch, NodeId, Offset, OffsetAndEpoch, ReplicaKey, Time, Uuid};
+use quorate_base::{
+    CommittedMark, Epoch, NodeId, Offset, OffsetAndEpoch, ReplicaKey, Time, UnusedLog, Uuid,
+};
 use quorate_protocol::KStr;
 use quorate_protocol::control::ControlRecord;
 use std::collections::{BTreeMap, BTreeSet};
@@ -147,6 +149,7 @@ impl AsFollower<'_> {
         passes_mut: passes as Passes,
         calls_mut: calls as Calls,
         clock_mut: clock as ClockDifference,
+        unused_mut: unused as Option<UnusedLog>,
         compared_mut: compared as Option<(NodeId, Epoch)>,
         called_address_mut: called_address as Option<crate::PeerAddress>,
         refused_logs_mut: refused_logs as BTreeMap<NodeId, Time>,

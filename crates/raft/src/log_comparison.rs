@@ -235,6 +235,8 @@ impl AsFollower<'_> {
         self.keep_last_recovery(cx);
         self.set_refused_recovery(cx, None);
         self.nothing_is_lost(cx);
+        // A follower does not learn who uses its leader's log.
+        *self.unused_mut() = None;
         self.persist(cx);
         if let LeaderLog::AgreesUntil(until) = agreed
             && until < self.log.end().offset

@@ -10,7 +10,7 @@ use crate::mutant::mutated;
 use crate::raft::{Cx, Raft};
 use crate::recovered_quorum::told_recovery;
 use crate::same_quorum::{QuorumMatch, leader_directories, named_voters, names_as_voter};
-use quorate_base::{NodeId, RESTORE_EPOCH_MARGIN, UnusedLog};
+use quorate_base::{NodeId, UnusedLog};
 use quorate_protocol::messages::describe_quorum_response::PartitionData;
 use quorate_protocol::own_tags::UNUSED;
 
@@ -146,7 +146,7 @@ impl Raft {
         let may_be_related = unused.is_some() && leader_directories(other).is_empty();
         let is_related = self.match_quorum(other) == QuorumMatch::Same;
         let was_recovered = told_recovery(other)
-            .is_some_and(|it| it >= RESTORE_EPOCH_MARGIN && it > self.last_recovery());
+            .is_some_and(|it| self.may_be_later_recovery(it) && it > self.last_recovery());
         let is_about_to_lead = self.is_looking_before_leading();
         let is_alone_later = alone_since(other)
             .zip(self.mark.alone_since)

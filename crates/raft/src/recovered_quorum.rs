@@ -51,11 +51,15 @@ impl Raft {
         match &self.role {
             RoleState::Follower(state) => state
                 .last_recovery
-                // A node without a saved value reports the epoch of its first start. No recovery has such a low one.
-                .filter(|it| *it >= RESTORE_EPOCH_MARGIN)
-                .filter(|it| *it > self.log.last_epoch() && *it != self.last_recovery()),
+                .filter(|it| self.may_be_later_recovery(*it) && *it != self.last_recovery()),
             _ => None,
         }
+    }
+
+    /// Whether the epoch that another node has reported can be that of a recovery after this log's last record. A node without a saved
+    /// value reports the epoch of its first start.
+    pub(crate) fn may_be_later_recovery(&self, told: Epoch) -> bool {
+        told >= RESTORE_EPOCH_MARGIN && told > self.log.last_epoch()
     }
 
     /// Whether the leader has named such a recovery. For Kafka's leader, this replica only assumes one, in the leader's own epoch.

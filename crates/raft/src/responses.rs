@@ -4,7 +4,7 @@
 use crate::raft::{Cx, Raft};
 use crate::role::RoleState;
 use crate::{Action, RequestId};
-use quorate_base::{NodeId, ReplicaKey};
+use quorate_base::{Epoch, NodeId, ReplicaKey};
 use quorate_protocol::{AnyResponse, ErrorCode, KStr};
 
 /// Name of the topic that holds the metadata log.
@@ -27,16 +27,23 @@ impl NamedLeader {
 
 impl Raft {
     pub(crate) fn leader_for(&self, listener: &str) -> NamedLeader {
-        self.leader_for_fetcher(None, listener)
+        self.leader_in(self.epoch_for_fetcher(None), listener)
     }
 
-    /// Like `leader_for`, in the response to a fetch by this replica.
+    /// Like `leader_for`, in the response to a replica that fetches records or a snapshot in `epoch`.
     pub(crate) fn leader_for_fetcher(
         &self,
         replica: Option<ReplicaKey>,
+        epoch: Epoch,
         listener: &str,
     ) -> NamedLeader {
-        let epoch = self.epoch_for_fetcher(replica);
+        match self.hides_recovery_from(epoch) {
+            true => NamedLeader::unrelated(0),
+            false => self.leader_in(self.epoch_for_fetcher(replica), listener),
+        }
+    }
+
+    fn leader_in(&self, epoch: Epoch, listener: &str) -> NamedLeader {
         let leader = self.known_leader().filter(|_| epoch == self.epoch);
         let endpoint = leader.and_then(|id| {
             let (host, port) = self.endpoint_for(id, listener)?;

@@ -142,7 +142,8 @@ impl Raft {
     /// it again with its old id.
     pub(crate) fn keeps_known_voters(&self, described: &PartitionData) -> bool {
         let (known, me) = (self.history.at(self.committed_floor()), self.config.local_key());
-        if !known.contains(me) {
+        // A new voter may not know yet that its addition is committed.
+        if !known.contains(me) && !self.is_voter() {
             return true;
         }
         let listed = described.current_voters.iter().map(key_of);
@@ -154,7 +155,8 @@ impl Raft {
             .collect();
         // `quorate recover` gives up most voters on purpose.
         let was_recovered = told_recovery(described).is_some_and(|it| it > self.log.last_epoch());
-        let knows_enough = named.contains(&me.id) || named.len() * 2 >= known.len();
+        let knows_enough =
+            !known.contains(me) || named.contains(&me.id) || named.len() * 2 >= known.len();
         was_recovered || knows_enough && !self.has_outgrown(described)
     }
 

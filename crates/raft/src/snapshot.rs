@@ -73,7 +73,7 @@ impl AsLeader<'_> {
         if let Some(key) = replica.filter(|_| error.is_none()) {
             self.note_contact(cx, key, Pass::read(&partition.unknown_tags));
         }
-        let leader = self.leader_for_fetcher(replica, listener);
+        let leader = self.leader_for_fetcher(replica, partition.current_leader_epoch, listener);
         let node_endpoints =
             leader.endpoint.filter(|_| version >= 1).map(|(host, port)| reply::NodeEndpoint {
                 node_id: NodeId::or_minus_one(leader.id),

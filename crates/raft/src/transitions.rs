@@ -324,8 +324,6 @@ impl Raft {
         };
         // The new leader may know about replaced disks.
         self.request_voters_at = self.request_voters_at.min(now + self.config.fetch_timeout);
-        // A follower does not learn who uses its leader's log.
-        self.unused = None;
         self.enter(cx, RoleState::Follower(follower));
     }
 

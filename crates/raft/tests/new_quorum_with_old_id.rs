@@ -29,19 +29,30 @@ fn old_copy_of_the_only_voter_replaces_nothing() {
     assert!(takes_snapshot(&known, Some(11)), "the others were removed after this log ended");
 }
 
+/// The last record of the log has made node 1 a voter, and it has acknowledged that record.
+#[test]
+fn new_voter_takes_no_snapshot_from_an_old_copy() {
+    let added = || Setup {
+        voters: vec![NodeId(2), NodeId(3)],
+        later_voters: vec![(Some(9), quorate_raft::VoterSet::new([1, 2, 3].map(voter)))],
+        committed: Some(at(8, 4)),
+        ..Setup::default()
+    };
+    assert!(!takes_snapshot_as(added(), &[key(3)], Some(1)));
+    assert!(takes_snapshot_as(added(), &[key(3)], Some(11)), "node 2 was removed later");
+}
+
 fn takes_snapshot_of_three(known: &[ReplicaKey]) -> bool {
     takes_snapshot(known, None)
 }
 
 /// Voter 1 of 1, 2 and 3 follows node 3, which is the only voter now and has known these voters.
 fn takes_snapshot(known: &[ReplicaKey], alone_since: Option<i64>) -> bool {
-    let setup = Setup {
-        dynamic: true,
-        committed: Some(at(10, 4)),
-        state: Some(epoch(4)),
-        ..Setup::default()
-    };
-    let (mut one, _) = setup.start();
+    takes_snapshot_as(Setup { committed: Some(at(10, 4)), ..Setup::default() }, known, alone_since)
+}
+
+fn takes_snapshot_as(setup: Setup, known: &[ReplicaKey], alone_since: Option<i64>) -> bool {
+    let (mut one, _) = Setup { dynamic: true, state: Some(epoch(4)), ..setup }.start();
     one.ignores_describe = true;
     let offer = PartitionData {
         snapshot_id: SnapshotId { end_offset: 50, epoch: 6, ..Default::default() },

@@ -3,6 +3,7 @@
 
 use crate::replica::*;
 use quorate_protocol::own_tags;
+use quorate_raft::{LogSummary, VoterSet};
 
 /// Node 1 leads alone. The others are configured, and not up yet.
 fn alone(configured: &[i32]) -> Replica {
@@ -215,21 +216,28 @@ fn empty_or_removed_voter_does_not_depose_the_only_one() {
 fn earlier_only_voter_gives_way_to_the_later_one() {
     use crate::lone_voter::{leads, quorum_of, stops};
     let recovered = quorate_base::RECOVERY_EPOCH_MARGIN;
+    // A node that has taken over from Kafka reports the epoch of its first start as a possible recovery.
+    let (taken_over, last) = (1500, 2000);
     for (other_since, other_end, other_recovery, gives_way) in
-        [(1i64, 500, 0, false), (5, 8, 0, true), (1, 8, recovered, true)]
+        [(1i64, 500, 0, false), (5, 8, 0, true), (1, 8, recovered, true), (1, 8, taken_over, false)]
     {
+        let log = LogSummary { start: 0, end: at(10, last), epoch_starts: vec![(2, 0), (last, 7)] };
         let (mut one, actions) = Setup {
+            log,
+            last_recovery: Some(0),
             dynamic: true,
             voters: vec![NodeId(1)],
             bootstrap_servers: vec![("n2".to_owned(), 9093)],
-            committed: Some(at(10, 4)),
+            committed: Some(at(10, last)),
             known_voters: [1, 2].map(key).to_vec(),
             ..Setup::default()
         }
         .start();
         let (rpc, _) = sent_fetch(&actions).expect("it asks who leads");
-        let rpc = sent_describe(&one.respond(rpc, leads(2, 4))).expect("it asks the leader");
-        let PeerResponse::DescribeQuorum(mut other) = quorum_of(2, 4, other_end) else { panic!() };
+        let rpc = sent_describe(&one.respond(rpc, leads(2, last))).expect("it asks the leader");
+        let PeerResponse::DescribeQuorum(mut other) = quorum_of(2, last, other_end) else {
+            panic!()
+        };
         let tags = &mut other.topics[0].partitions[0].unknown_tags;
         let former = [&1i32.to_be_bytes()[..], &directory(NodeId(1)).as_u128().to_be_bytes()];
         tags.insert(own_tags::VOTER_DIRECTORIES, former.concat().into());
@@ -267,5 +275,32 @@ fn only_voter_does_not_stop_for_old_copies_of_removed_ones() {
         let actions = one.respond(rpc, PeerResponse::DescribeQuorum(other));
         assert_eq!(stops(&actions), gives_way);
         assert!(format!("{actions:?}").contains("may be the last copy"), "{actions:?}");
+    }
+}
+
+/// Node 2 was alone up to offset 5. Then it added node 3 and this node, which lost its power before it saved a later commit.
+#[test]
+fn second_change_of_the_voters_shows_that_the_first_is_committed() {
+    use quorate_protocol::messages::fetch_response::EpochEndOffset;
+    let set = |ids: &[i32]| VoterSet::new(ids.iter().copied().map(voter));
+    let both = vec![(Some(7), set(&[2, 3])), (Some(9), set(&[1, 2, 3]))];
+    // A leader can lose its last change in a crash.
+    for (later_voters, is_refused) in [(vec![(Some(9), set(&[1, 2]))], false), (both, true)] {
+        let (mut one, _) = Setup {
+            dynamic: true,
+            voters: vec![NodeId(2)],
+            later_voters,
+            state: Some(epoch(4)),
+            committed: Some(at(5, 2)),
+            last_batches: vec![id_of(&last_batch())],
+            ..Setup::default()
+        }
+        .start();
+        let actions = one.ask(1, PeerRequest::BeginQuorumEpoch(begin_request(2, 6)));
+        let (rpc, _) = sent_fetch(&actions).expect("it compares the logs");
+        let mut response = from(NodeId(2), 6);
+        response.diverging_epoch = EpochEndOffset { epoch: 2, end_offset: 7, ..Default::default() };
+        let said = warnings(&one.respond_to_fetch(rpc, response));
+        assert_eq!(said.contains("records up to 8 are committed here"), is_refused, "{said}");
     }
 }

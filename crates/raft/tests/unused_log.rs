@@ -128,7 +128,15 @@ fn recovered_voter_does_not_delay_its_fellow_voter() {
     let next = RECOVERY_EPOCH_MARGIN + 1;
     let (response, _) = one.vote(vote(5, next));
     assert_eq!((response.vote_granted, response.leader_epoch), (true, next));
-    one.begin(5, next);
+}
+
+/// Any process can claim to lead, and a real leader may have another log.
+#[test]
+fn log_is_unused_until_its_leader_is_accepted() {
+    let (mut one, _) = one_of_two();
+    one.begin(5, RECOVERY_EPOCH_MARGIN + 1);
+    assert!(one.raft.is_unused());
+    one.follow(5, RECOVERY_EPOCH_MARGIN + 2);
     assert!(!one.raft.is_unused());
 }
 
@@ -177,13 +185,16 @@ fn recovered_voter_tells_its_epoch_only_with_a_leader() {
         else {
             panic!("other responses")
         };
+        let chunk = one.ask(1, PeerRequest::FetchSnapshot(chunk_request(4, at(10, 4))));
+        let AnyResponse::FetchSnapshot(chunk) = answered(&chunk) else { panic!("{chunk:?}") };
         [
+            chunk.topics[0].partitions[0].current_leader.leader_epoch,
             fetched.responses[0].partitions[0].current_leader.leader_epoch,
             begun.topics[0].partitions[0].leader_epoch,
             one.vote(pre_vote(2, 4)).0.leader_epoch,
         ]
     };
-    assert_eq!(told(&mut one), [0, 4, 4]);
+    assert_eq!(told(&mut one), [0, 0, 4, 4]);
     one.lead();
-    assert_eq!(told(&mut one), [one.raft.epoch(); 3]);
+    assert_eq!(told(&mut one), [one.raft.epoch(); 4]);
 }

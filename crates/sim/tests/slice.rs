@@ -46,6 +46,12 @@ fn seeds_with_mistakes_that_once_failed_are_clean() {
 }
 
 #[test]
+fn voter_that_was_just_added_keeps_its_log() {
+    let outcome = run(&Options::draw(933).mistaken(Some(Mistake::PutsFirstDiskBack)), false);
+    assert!(outcome.failure.is_none(), "{}", outcome.failure.expect("some").report);
+}
+
+#[test]
 fn mistakes_of_an_operator_lose_nothing() {
     for (name, mistake) in Mistake::ALL {
         for seed in 0..2 {
