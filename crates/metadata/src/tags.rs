@@ -80,6 +80,7 @@ pub(crate) fn check(record: &MetadataRecord) -> Result<(), ApplyErrorKind> {
         R::AccessControlEntry(it) => none(&it.unknown_tags),
         R::UserScramCredential(it) => none(&it.unknown_tags),
         R::DelegationToken(it) => none(&it.unknown_tags),
+        R::ZkMigrationState(it) => none(&it.unknown_tags),
         // The image keeps the fields of these records.
         R::Topic(_) | R::Partition(_) => Ok(()),
         // These records remove something with all its fields, or do not change the metadata.
@@ -89,7 +90,6 @@ pub(crate) fn check(record: &MetadataRecord) -> Result<(), ApplyErrorKind> {
         | R::RemoveAccessControlEntry(_)
         | R::RemoveUserScramCredential(_)
         | R::RemoveDelegationToken(_)
-        | R::ZkMigrationState(_)
         | R::NoOp(_)
         | R::BeginTransaction(_)
         | R::EndTransaction(_)

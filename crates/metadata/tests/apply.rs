@@ -157,6 +157,10 @@ fn unkeepable_tagged_field_is_an_error() {
     let R::Config(it) = &mut setting else { unreachable!() };
     it.unknown_tags = unknown_tags.clone();
     for record in [
+        R::ZkMigrationState(quorate_protocol::records::ZkMigrationStateRecord {
+            unknown_tags: unknown_tags.clone(),
+            ..Default::default()
+        }),
         R::PartitionChange(PartitionChangeRecord { unknown_tags, leader: 2, ..change(0) }),
         R::RegisterBroker(RegisterBrokerRecord { end_points: vec![endpoint], ..broker(2, 25) }),
         setting,

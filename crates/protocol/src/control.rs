@@ -4,6 +4,7 @@
 //! version 0, whose first field repeats that version. Readers of Kafka 3.9 to 4.3 know no other
 //! version of any of them, so none is ever written.
 
+use crate::UnknownTags;
 use crate::batch::{Batch, BatchError, BatchErrorKind, Record};
 use crate::messages::{
     KRaftVersionRecord, LeaderChangeMessage, SnapshotFooterRecord, SnapshotHeaderRecord,
@@ -116,6 +117,19 @@ pub enum ControlError {
         /// The version in the record.
         version: i16,
     },
+    /// A field of the quorum's state that the next snapshot or change of the voters would drop.
+    #[error(
+        "{name} control record at offset {offset} has the tagged field {tag}, which this build does not know and would lose: \
+         it was written by a later Kafka or another vendor's controller"
+    )]
+    UnknownTag {
+        /// Offset of the record.
+        offset: Offset,
+        /// Which message.
+        name: &'static str,
+        /// The number of the field.
+        tag: u32,
+    },
 }
 
 impl ControlRecord {
@@ -214,7 +228,10 @@ impl ControlRecord {
         if version != VERSION && kind != TYPE_LEADER_CHANGE {
             return Err(ControlError::UnsupportedVersion { offset, name, version });
         }
-        Self::decode_value(kind, value).map_err(bad)
+        match first_lost_tag(kind, &value).map_err(bad)? {
+            Some(tag) => Err(ControlError::UnknownTag { offset, name, tag }),
+            None => Self::decode_value(kind, value).map_err(bad),
+        }
     }
 
     fn decode_value(kind: i16, value: Bytes) -> Result<ControlRecord, WireError> {
@@ -252,6 +269,25 @@ impl ControlRecord {
             _ => ControlRecord::Unknown { kind, value },
         })
     }
+}
+
+/// An unknown tagged field in a record that snapshots repeat. The other records describe only their own place.
+fn first_lost_tag(kind: i16, value: &Bytes) -> Result<Option<u32>, WireError> {
+    let first = |tags: &UnknownTags| tags.iter().next().map(|(tag, _)| tag);
+    Ok(match kind {
+        TYPE_KRAFT_VERSION => {
+            first(&decode_exact::<KRaftVersionRecord>(value.clone(), VERSION)?.unknown_tags)
+        }
+        TYPE_KRAFT_VOTERS => {
+            let message: VotersRecord = decode_exact(value.clone(), VERSION)?;
+            let of_voters = message.voters.iter().flat_map(|it| {
+                let of_endpoints = it.endpoints.iter().map(|it| &it.unknown_tags);
+                of_endpoints.chain([&it.unknown_tags, &it.kraft_version_feature.unknown_tags])
+            });
+            of_voters.chain([&message.unknown_tags]).find_map(first)
+        }
+        _ => None,
+    })
 }
 
 /// The control records of `batch`, each with its offset; the batch must be a control batch.
@@ -346,6 +382,26 @@ mod tests {
         let read = control_records(&batch).unwrap();
         let expected: Vec<_> = (40..).zip(samples()).collect();
         assert_eq!(read, expected);
+    }
+
+    /// Each structure ends with the number of its tagged fields. Any byte that can take one more field is such a place.
+    #[test]
+    fn unknown_fields_of_the_quorum_are_refused() {
+        let mut refused = Vec::new();
+        for sample in samples() {
+            let value = sample.value();
+            for at in (0..value.len()).filter(|at| value[*at] == 0) {
+                let tagged = [&value[..at], &[1, 100, 1, 7], &value[at + 1..]].concat();
+                let (key, value) = (Some(sample.key()), Some(tagged.into()));
+                let record = Record { offset: 0, timestamp: 0, key, value, headers: Vec::new() };
+                if let Err(ControlError::UnknownTag { name, tag: 100, .. }) =
+                    ControlRecord::decode(&record)
+                {
+                    refused.push(name);
+                }
+            }
+        }
+        assert_eq!(refused, [&["KRaftVersion"][..], &["KRaftVoters"; 4]].concat());
     }
 
     #[test]
