@@ -189,6 +189,7 @@ impl Healer {
             reason: Some(format!("Self-healing: {}", kind.name())),
             received_ms: wall_ms(),
             only_proposed: false,
+            seen_proposal: None,
         }
     }
 

@@ -13,12 +13,17 @@ const SEARCH_MAX: Duration = Duration::from_secs(20);
 
 /// The search of one request. All of its expressions share one time limit.
 pub(crate) struct Search {
-    deadline: Instant,
+    began: Instant,
+    limit: Duration,
 }
 
 impl Search {
     pub(crate) fn begin() -> Search {
-        Search { deadline: Instant::now() + SEARCH_MAX }
+        Search::within(SEARCH_MAX)
+    }
+
+    pub(crate) fn within(limit: Duration) -> Search {
+        Search { began: Instant::now(), limit }
     }
 
     /// The names that the expression matches as a whole. Returns why it is not usable, or that the time is up.
@@ -29,10 +34,10 @@ impl Search {
     ) -> Result<BTreeSet<&'a str>, String> {
         let (regex, mut found) = (whole_name(expression)?, BTreeSet::new());
         for name in names {
-            if Instant::now() >= self.deadline {
+            if self.began.elapsed() >= self.limit {
                 return Err(format!(
                     "comparing the regular expression with all topics takes more than {} s: use a simpler one",
-                    SEARCH_MAX.as_secs()
+                    self.limit.as_secs()
                 ));
             }
             found.extend(regex.is_match(name).then_some(name));
@@ -63,7 +68,7 @@ mod tests {
     fn search_ends_at_its_deadline() {
         let names = || ["orders", "orders-eu", "users"].into_iter();
         assert_eq!(Search::begin().matching(".*s", names()), Ok(["orders", "users"].into()));
-        let late = Search { deadline: Instant::now() };
+        let late = Search::within(Duration::ZERO);
         assert!(late.matching(".*s", names()).unwrap_err().contains("use a simpler one"));
     }
 

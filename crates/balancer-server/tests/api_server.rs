@@ -111,6 +111,36 @@ async fn costly_patterns_delay_no_other_read() {
 }
 
 #[tokio::test]
+async fn reader_stores_no_plan_and_takes_one_place_in_the_queue() {
+    use quorate_operations::ClientRequest::{Preview, Propose};
+    let fixture = Fixture::start(settings()).await;
+    let names: Vec<String> = (0..2000).map(|it| format!("z{it:0248}")).collect();
+    let many = Observation { cluster: cluster(&names), ..observation() };
+    fixture.observations.send_replace(Some(Arc::new(many)));
+    let read = "GET /kafkacruisecontrol/proposals?json=true";
+    let costly = format!("{read}&excluded_topics=(?:.*){{1000}}x");
+    let refused = fixture.client.send(&costly).await.expect("a response");
+    assert!(refused.status == 400 && refused.text.contains("a simpler one"), "{refused:?}");
+
+    fixture.operations.change(|world| world.plans_take_long = true);
+    let head = fixture.client.head(read, &[], "", "keep-alive");
+    let mut readers = [connect(&fixture).await, connect(&fixture).await];
+    for stream in &mut readers {
+        stream.write_all(head.as_bytes()).await.expect("sent");
+    }
+    // The first one polls its plan.
+    let has_polled = async {
+        while fixture.operations.change(|world| world.taken.len()) < 4 {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    timeout(Duration::from_secs(60), has_polled).await.expect("a plan is requested");
+    let mut plans = fixture.operations.change(|world| world.taken.clone());
+    plans.retain(|it| matches!(it, Preview(_) | Propose(_)));
+    assert!(matches!(plans[..], [Preview(_)]), "{plans:?}");
+}
+
+#[tokio::test]
 async fn roles_limit_what_users_may_do() {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("users");

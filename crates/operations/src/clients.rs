@@ -8,7 +8,7 @@ use crate::contents::{Contents, RunDecision, Standing};
 use crate::event::{Action, Event, Failure, NewPlan, RequestNumber, Waiter, WriteResult};
 use crate::mutant::mutated;
 use crate::outdated::{outdated_plan, result_holds, stopped_broker};
-use crate::proposal::proposal_records;
+use crate::proposal::{preview, proposal_records};
 use crate::record::{Approval, NewLimits, OtherFields, Record, Stop, VERSION};
 use crate::request::{Call, ClientRequest, MoveLimits, Parameters};
 use crate::restrictions::Restricted;
@@ -191,14 +191,16 @@ impl Clients {
                 self.change_running(number, pending, Some(limits), cx);
             }
             // Strimzi's operator requests a plan right after its stop. Moves that are about to be cancelled would count as done.
-            (ClientRequest::Propose(_) | ClientRequest::Run(_), Step::Read)
-                if cx.contents.is_stopping()
-                    && pending.gives_up.is_none_or(|at| cx.now.time < at) =>
+            (
+                ClientRequest::Preview(_) | ClientRequest::Propose(_) | ClientRequest::Run(_),
+                Step::Read,
+            ) if cx.contents.is_stopping()
+                && pending.gives_up.is_none_or(|at| cx.now.time < at) =>
             {
                 self.retry(number, pending, "an operation is being stopped".to_owned(), cx);
             }
             (ClientRequest::Propose(_), Step::Confirm(id)) => respond_task(number, id, cx),
-            (ClientRequest::Propose(call), _) => {
+            (ClientRequest::Preview(call) | ClientRequest::Propose(call), _) => {
                 let parameters = call.parameters.clone();
                 request_plan(number, parameters, cx);
                 let step = Step::Plan(cx.contents.end);
@@ -305,6 +307,14 @@ impl Clients {
             decision = RunDecision::Plan(false);
         }
         match (decision, cluster) {
+            (RunDecision::Approve(newest), _)
+                if call
+                    .seen_proposal
+                    .is_some_and(|it| !cx.contents.have_same_moves(it, newest)) =>
+            {
+                let why = format!("the newer proposal {newest} has replaced it");
+                return respond(number, Err(no_other_plan(&why)), cx);
+            }
             (RunDecision::Approve(_) | RunDecision::Finished(_), None) => {
                 cx.actions.push(Action::Inspect(number));
                 self.requests.insert(number, Pending { step: Step::Inspect, ..pending });
@@ -397,8 +407,10 @@ impl Clients {
         cx: &mut Context<'_>,
     ) {
         let Some(mut pending) = self.requests.remove(&number) else { return };
-        let (ClientRequest::Propose(call) | ClientRequest::Run(call), Step::Plan(read_end)) =
-            (&pending.request, &pending.step)
+        let (
+            ClientRequest::Preview(call) | ClientRequest::Propose(call) | ClientRequest::Run(call),
+            Step::Plan(read_end),
+        ) = (&pending.request, &pending.step)
         else {
             return;
         };
@@ -428,6 +440,10 @@ impl Clients {
         } else {
             let id = new_id(cx.seed, number, pending.attempts);
             let records = proposal_records(id, call, &plan, pending.note.as_deref(), *read_end, cx);
+            if matches!(pending.request, ClientRequest::Preview(_)) {
+                let task = preview(id, call, records);
+                return respond(number, Ok(ClientResponse::Task(Box::new(task))), cx);
+            }
             cx.actions.push(Action::Write(number, records));
             pending.step = Step::Write(id);
         }

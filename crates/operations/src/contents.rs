@@ -256,6 +256,12 @@ impl Contents {
         }
     }
 
+    /// Whether two proposals are known to move the same replicas.
+    pub(crate) fn have_same_moves(&self, one: TaskId, other: TaskId) -> bool {
+        let digest = |id| self.proposals.get(&id).and_then(|(_, it)| it.digest);
+        one == other || digest(one).is_some_and(|it| digest(other) == Some(it))
+    }
+
     /// The operation that runs or is about to begin.
     pub fn active(&self) -> Option<TaskId> {
         let is_active = |id: &TaskId| {

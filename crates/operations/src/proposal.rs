@@ -6,7 +6,7 @@ use crate::event::NewPlan;
 use crate::outdated::count_left_out;
 use crate::record::{Broker, MovesPart, OtherFields, Proposal, Record, VERSION};
 use crate::request::Call;
-use crate::task::TaskId;
+use crate::task::{Task, TaskId, TaskStatus};
 use quorate_base::Offset;
 use std::sync::Arc;
 
@@ -58,4 +58,17 @@ pub(crate) fn proposal_records(
         Proposal { version, call, read_end, parts, digest, left_out, excluded, report, other };
     records.push(Record::Proposal(id, Arc::new(proposal)));
     records
+}
+
+/// The task that these records of a plan would be, if they were stored.
+pub(crate) fn preview(id: TaskId, call: &Call, records: Vec<Record>) -> Task {
+    let (mut report, mut moves) = (None, Vec::new());
+    for record in records {
+        match record {
+            Record::Moves(_, _, part) => moves.push(part),
+            Record::Proposal(_, proposal) => report = Some(proposal.report.clone()),
+            _ => {}
+        }
+    }
+    Task { id, call: call.clone(), status: TaskStatus::Completed, is_plan: true, report, moves }
 }

@@ -71,6 +71,9 @@ pub struct Call {
     /// Whether a run may execute only the newest proposal. If that is out of date, the run is refused and makes no other plan.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub only_proposed: bool,
+    /// The proposal that the client has seen. A run is refused if a newer one with other moves has replaced it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub seen_proposal: Option<TaskId>,
 }
 
 impl Call {
@@ -81,7 +84,9 @@ impl Call {
 /// A request of a client.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum ClientRequest {
-    /// Make a plan and change nothing.
+    /// Make a plan only to show it. Nothing is stored, so no run executes it, and its task cannot be requested again.
+    Preview(Call),
+    /// Make a plan for a later run, and move nothing.
     Propose(Call),
     /// Execute the newest plan for these parameters, or make one first.
     Run(Call),

@@ -108,6 +108,11 @@ pub async fn apply(
                     // A user has approved one plan. The balancer must not replace it.
                     if key.executes && resource.is_none_or(|it| !it.approves_itself) {
                         request.path.push_str("&only_proposed=true");
+                        let entry =
+                            snapshot.seen.queue.rebalances.iter().find(|it| it.uid == key.uid);
+                        if let Some(task) = entry.and_then(|it| it.approved.as_ref()) {
+                            request.path.push_str(&format!("&seen_proposal={}", task.0));
+                        }
                     }
                     memory.request_plan(balancer, key.clone(), request);
                     Ok(())

@@ -228,6 +228,9 @@ pub struct QueuedRebalance {
     /// Why the last proposal was dropped, until there is a new one.
     #[serde(default)]
     pub stale: Option<String>,
+    /// The proposal that was approved, from the start of its turn. The request to execute it names this task.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub approved: Option<TaskId>,
     /// Brokers in the spec that were removed earlier. The request leaves them out.
     #[serde(default)]
     pub ignored: BTreeSet<NodeId>,

@@ -16,6 +16,11 @@ impl QueuedRebalance {
             if !matches!(phase, Phase::Proposing(_)) {
                 self.stale = None;
             }
+            self.approved = match (&self.phase, &phase) {
+                (Phase::Approved(task), Phase::Running(None)) => Some(task.clone()),
+                (_, Phase::Stopping(None, _)) => self.approved.take(),
+                _ => None,
+            };
             self.phase = phase;
             self.since_ms = now_ms;
         }
@@ -116,6 +121,7 @@ fn adopt(
         command: None,
         planned_for: named_brokers::registered(seen).unwrap_or_default(),
         stale: None,
+        approved: None,
         ignored: BTreeSet::new(),
         phase: Phase::Proposing(None),
         since_ms: now_ms,

@@ -7,8 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
 /// Parameters that `spec.config` cannot set: the operator sets them, or they would bypass the queue.
-const RESERVED: [&str; 10] = [
+const RESERVED: [&str; 11] = [
     "only_proposed",
+    "seen_proposal",
     "dryrun",
     "json",
     "verbose",

@@ -32,10 +32,19 @@ pub(crate) enum Endpoint {
 
 /// Forbids the execution of any plan but the last proposal. Cruise Control does not have it.
 pub(crate) const ONLY_PROPOSED: &str = "only_proposed";
+/// Names the proposal that the client has seen, and forbids the execution of other moves. Cruise Control does not have it.
+pub(crate) const SEEN_PROPOSAL: &str = "seen_proposal";
 
 /// The parameters that all endpoints accept.
-const COMMON: &[&str] =
-    &["json", "get_response_schema", "doas", "reason", super::fence::PARAMETER, ONLY_PROPOSED];
+const COMMON: &[&str] = &[
+    "json",
+    "get_response_schema",
+    "doas",
+    "reason",
+    super::fence::PARAMETER,
+    ONLY_PROPOSED,
+    SEEN_PROPOSAL,
+];
 
 /// The parameters of requests that make a plan.
 const PLAN: &[&str] = &[

@@ -8,6 +8,7 @@ use super::fence::Fence;
 use super::kafka_state::kafka_cluster_state;
 use super::load::{broker_stats, partition_load};
 use super::metrics::{RequestCounts, ScoreCache, metrics};
+use super::operate::stopped;
 use super::query::{Query, distinct, wrong};
 use super::reviews::{Parked, Reviews};
 use super::settings::ApiSettings;
@@ -79,9 +80,11 @@ pub(crate) struct Api {
     scores: ScoreCache,
     long_requests: Arc<Semaphore>,
     /// A read with a pattern can take many seconds. It needs this permit first, so such reads leave room for the others.
-    pattern_reads: Arc<Semaphore>,
+    pub(crate) pattern_reads: Arc<Semaphore>,
     /// Requests for plans have their own permits, so that Strimzi's operator does not wait for clients that only read.
     pub(crate) pattern_requests: Arc<Semaphore>,
+    /// `GET proposals` holds this permit until it has its plan.
+    pub(crate) previews: Arc<Semaphore>,
 }
 
 impl Api {
@@ -110,6 +113,7 @@ impl Api {
             long_requests: Arc::new(Semaphore::new(LONG_REQUESTS_MAX)),
             pattern_reads: Arc::new(Semaphore::new(1)),
             pattern_requests: Arc::new(Semaphore::new(1)),
+            previews: Arc::new(Semaphore::new(1)),
         })
     }
 
@@ -162,7 +166,6 @@ impl Api {
             Endpoint::StopProposalExecution => self.stop().await,
             Endpoint::Load | Endpoint::PartitionLoad | Endpoint::KafkaClusterState => {
                 past::refuse(query, now_ms)?;
-                let stopped = || ApiError::Failed("the balancer is shutting down".into());
                 let patterns = query.text("topic").map(|_| &self.pattern_reads);
                 let mut turns = Vec::new();
                 for permits in patterns.into_iter().chain([&self.long_requests]) {

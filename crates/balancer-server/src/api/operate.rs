@@ -1,7 +1,7 @@
 //! Requests that make a plan, and can execute it.
 
 use super::channel::unexpected;
-use super::endpoint::{Endpoint, ONLY_PROPOSED};
+use super::endpoint::{Endpoint, ONLY_PROPOSED, SEEN_PROPOSAL};
 use super::error::{ApiError, parse_task};
 use super::handler::{Api, ApiRequest, ApiResponse};
 use super::operation::parameters;
@@ -10,15 +10,19 @@ use super::query::wrong;
 use super::reviews::Parked;
 use super::user_tasks::endpoint_name;
 use crate::clock::wall_ms;
+use crate::pattern::Search;
 use quorate_operations::{
     Call, ClientRequest, ClientResponse, Parameters, Refused, Task, TaskId, TaskStatus,
 };
 use std::time::Duration;
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
 /// The pause between two attempts of `stop_ongoing_execution`.
 const STOP_INTERVAL: Duration = Duration::from_millis(200);
+/// How long the pattern of `GET proposals` may be compared with the names of all topics.
+const PREVIEW_PATTERN_MAX: Duration = Duration::from_secs(2);
 
 impl Api {
     /// Rejects requests that are invalid for every cluster.
@@ -37,8 +41,11 @@ impl Api {
 
     /// Compares patterns with the names of all topics, so it must not block other requests.
     async fn parameters(&self, request: &ApiRequest) -> Result<Parameters, ApiError> {
-        let stopped = || ApiError::Failed("the balancer is shutting down".into());
-        let turn = self.pattern_requests.clone().acquire_owned().await.map_err(|_| stopped())?;
+        let permits = match request.endpoint {
+            Endpoint::Proposals => &self.pattern_reads,
+            _ => &self.pattern_requests,
+        };
+        let turn = permits.clone().acquire_owned().await.map_err(|_| stopped())?;
         let observation = self.observation().ok();
         let (endpoint, hard_goals) = (request.endpoint, self.settings.hard_goals.clone());
         let Parked { query, body, .. } = request.request.clone();
@@ -50,11 +57,35 @@ impl Api {
         read.await.map_err(|_| stopped())?
     }
 
+    /// One thread makes all plans. Users who may only read get one place in its queue, and none for a costly pattern.
+    async fn turn_of_preview(
+        &self,
+        parameters: &Parameters,
+    ) -> Result<OwnedSemaphorePermit, ApiError> {
+        let turn = self.previews.clone().acquire_owned().await.map_err(|_| stopped())?;
+        let (Some(pattern), Ok(observation)) =
+            (parameters.excluded_topics.clone(), self.observation())
+        else {
+            return Ok(turn);
+        };
+        let tried = spawn_blocking(move || {
+            let names = observation.cluster.topics.iter().map(|it| it.name.as_str());
+            let found = Search::within(PREVIEW_PATTERN_MAX).matching(&pattern, names);
+            found.map(|_| turn).map_err(|why| wrong(format!("excluded_topics: {why}")))
+        });
+        tried.await.map_err(|_| stopped())?
+    }
+
     /// Waits for the plan, so that clients need only one request. Strimzi's operator may poll the task only after two
     /// minutes.
     pub(crate) async fn operate(&self, request: &ApiRequest) -> Result<ApiResponse, ApiError> {
         let (endpoint, query) = (request.endpoint, &request.request.query);
         let parameters = self.parameters(request).await?;
+        let _turn = match endpoint {
+            Endpoint::Proposals => Some(self.turn_of_preview(&parameters).await?),
+            _ => None,
+        };
+        let seen_proposal: Option<TaskId> = query.parsed(SEEN_PROPOSAL)?;
         let executes = endpoint != Endpoint::Proposals && !query.is_true("dryrun", true);
         let call = Call {
             parameters,
@@ -67,7 +98,8 @@ impl Api {
             client: request.client.clone(),
             reason: query.text("reason").map(str::to_owned),
             received_ms: wall_ms(),
-            only_proposed: query.is_true(ONLY_PROPOSED, false),
+            only_proposed: query.is_true(ONLY_PROPOSED, false) || seen_proposal.is_some(),
+            seen_proposal,
         };
         let deadline = Instant::now() + self.settings.wait_max;
         let task = match self.earlier_task(request, &call, executes, deadline).await? {
@@ -79,7 +111,12 @@ impl Api {
             }
             None => {
                 let stops_others = query.is_true("stop_ongoing_execution", false);
-                self.start(call, executes, stops_others, deadline).await?
+                let request = match endpoint {
+                    Endpoint::Proposals => ClientRequest::Preview(call),
+                    _ if executes => ClientRequest::Run(call),
+                    _ => ClientRequest::Propose(call),
+                };
+                self.start(request, stops_others, deadline).await?
             }
         };
         let task = self.channel.planned(task, deadline).await;
@@ -100,13 +137,11 @@ impl Api {
 
     async fn start(
         &self,
-        call: Call,
-        executes: bool,
+        request: ClientRequest,
         stops_others: bool,
         deadline: Instant,
     ) -> Result<Task, ApiError> {
-        let request =
-            if executes { ClientRequest::Run(call) } else { ClientRequest::Propose(call) };
+        let executes = matches!(request, ClientRequest::Run(_));
         let mut must_stop = executes && stops_others;
         loop {
             match self.channel.ask_until(request.clone(), deadline).await {
@@ -147,6 +182,10 @@ impl Api {
                 Some(id) => self.find_task(id, deadline).await?.filter(is_same),
                 None => None,
             };
+            if request.endpoint == Endpoint::Proposals {
+                // Its plan was not stored, so it is made again.
+                return Ok(found);
+            }
             return found.map(Some).ok_or_else(|| {
                 let why = "no task with this id has these parameters";
                 ApiError::Failed(format!(
@@ -164,6 +203,10 @@ impl Api {
         let found = self.channel.tasks(&[id], Duration::ZERO, deadline).await?;
         Ok(found.into_iter().next())
     }
+}
+
+pub(crate) fn stopped() -> ApiError {
+    ApiError::Failed("the balancer is shutting down".into())
 }
 
 /// Whether a call executed its plan, according to its request line.

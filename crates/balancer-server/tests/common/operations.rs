@@ -103,7 +103,7 @@ impl World {
             return Err(refusal.clone());
         }
         match request {
-            ClientRequest::Propose(call) => self.plan(call, false),
+            ClientRequest::Preview(call) | ClientRequest::Propose(call) => self.plan(call, false),
             ClientRequest::Run(call) => self.plan(call, true),
             ClientRequest::Tasks(ids) => {
                 if !self.plans_take_long {

@@ -195,6 +195,7 @@ pub fn call(parameters: Parameters, request_line: &str) -> Call {
         reason: None,
         received_ms: wall_ms(),
         only_proposed: false,
+        seen_proposal: None,
     }
 }
 

@@ -81,6 +81,7 @@ pub fn call(request: Request) -> Call {
         reason: Some("test".to_owned()),
         received_ms: 1_700_000_000_000,
         only_proposed: false,
+        seen_proposal: None,
     }
 }
 

@@ -32,6 +32,42 @@ fn run_another(driver: &mut Driver, request: Request) {
     driver.pass(MINUTE);
 }
 
+/// Requests the removal again, after the planner has changed its mind.
+fn plan_less(driver: &mut Driver, request: fn(Call) -> ClientRequest) {
+    assert!(driver.plan.pop().is_some());
+    let task = driver.task(request(removal()));
+    assert!(task.is_plan && task.report.is_some());
+    assert_eq!(task.moves.iter().map(|it| it.moves.len()).sum::<usize>(), driver.plan.len());
+}
+
+#[test]
+fn preview_is_not_stored_and_replaces_no_proposal() {
+    let mut driver = cluster_to_drain();
+    let proposal = driver.task(ClientRequest::Propose(removal()));
+    let tasks = driver.respond(ClientRequest::Tasks(Vec::new()));
+    plan_less(&mut driver, ClientRequest::Preview);
+    assert_eq!(driver.respond(ClientRequest::Tasks(Vec::new())), tasks);
+    assert_eq!(driver.task(ClientRequest::Run(removal())).moves, proposal.moves);
+}
+
+#[test]
+fn approval_counts_only_for_the_moves_that_its_client_has_seen() {
+    for has_other_moves in [false, true] {
+        let mut driver = cluster_to_drain();
+        let seen_proposal = Some(driver.task(ClientRequest::Propose(removal())).id);
+        driver.task(ClientRequest::Propose(removal()));
+        if has_other_moves {
+            plan_less(&mut driver, ClientRequest::Propose);
+        }
+        let response = driver.respond(ClientRequest::Run(Call { seen_proposal, ..removal() }));
+        let refusal = response.err().map(|it| format!("{it:?}"));
+        assert_eq!(
+            refusal.map(|it| it.contains("has replaced it")),
+            has_other_moves.then_some(true)
+        );
+    }
+}
+
 #[test]
 fn client_can_forbid_another_plan() {
     let run = || ClientRequest::Run(Call { only_proposed: true, ..removal() });

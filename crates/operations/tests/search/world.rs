@@ -344,6 +344,7 @@ impl Scenario {
             reason: None,
             received_ms: 0,
             only_proposed: false,
+            seen_proposal: None,
         }
     }
 }

@@ -82,6 +82,17 @@ fn row_36_balancer_finds_the_proposal_stale() {
     assert_eq!((world.state(FULL), world.executing()), (PROPOSED, "nothing"));
 }
 
+/// Somebody else may have requested a newer plan with the same parameters.
+#[test]
+fn queue_remembers_which_proposal_was_approved() {
+    let mut world = proposed(&[FULL]);
+    let shown = world.rebalance(FULL).status.as_ref().and_then(|it| it.task.clone());
+    world.balancer.is_down = true;
+    world.after(Approve(FULL));
+    assert!(shown.is_some());
+    assert_eq!(world.truth.queue.rebalances[0].approved, shown);
+}
+
 #[test]
 fn row_37_second_approval_changes_nothing() {
     let mut world = proposed(&[FULL]);
