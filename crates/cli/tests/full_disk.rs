@@ -55,6 +55,20 @@ ls -R "$1" >&2
 [ ! -e "$1"/log/meta.properties ] && [ ! -e "$1"/log/__cluster_metadata-0 ]
 "#;
 
+const READ_ONLY: &str = r#"
+"$0" server "$1"/config &
+until "$0" status -b 127.0.0.1:9093; do kill -0 $!; done
+kill $!; wait $! || true
+mount -o remount,ro,bind "$1"
+"$0" recover "$1"/log --ignore-majority --accept-loss >&2
+"#;
+
+#[test]
+fn preview_of_a_recovery_names_a_read_only_disk() {
+    let said = run(READ_ONLY);
+    assert!(said.contains("log is on a read-only file system"), "{said}");
+}
+
 #[test]
 fn start_on_a_full_disk_deletes_history() {
     run(FULL);

@@ -217,9 +217,12 @@ fn prepare_mark(disk: &Arc<dyn Disk>, root: &Path, plan: &Plan) -> Result<(), Ex
 
 /// The mark also names the former voters. The new log may have lost them in a snapshot, and its node must recognize their quorum.
 fn mark_committed(disk: &Arc<dyn Disk>, node: &Candidate, plan: &Plan) -> Result<(), ExecuteError> {
-    let former = plan.old_voters.iter().chain(&plan.source().inspection.known_voters);
-    let known = former.chain([&node.key]).filter(|it| it.directory_id.is_some());
-    let voters = Vec::from_iter(std::collections::BTreeSet::from_iter(known.copied()));
+    // A node keeps only the last few directories of each voter, so the oldest come first.
+    let former = plan.source().inspection.known_voters.iter().chain(&plan.old_voters);
+    let mut seen = std::collections::BTreeSet::new();
+    let known =
+        former.chain([&node.key]).filter(|it| it.directory_id.is_some() && seen.insert(**it));
+    let voters = known.copied().collect();
     let mark = CommittedMark { last_recovery: Some(plan.epoch), voters, ..plan.end.into() };
     Ok(CommittedStore::new(disk.clone(), &node.directory).save(mark)?)
 }

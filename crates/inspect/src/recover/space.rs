@@ -4,12 +4,15 @@ use super::backup::copy_parent;
 use super::new_log::{kept_snapshots, real_log_dir};
 use super::plan::Plan;
 use quorate_storage::{DiskSpace, METADATA_DIR, REPLACED_DIR};
+use rustix::fs::{Access, access};
+use rustix::io::Errno;
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-/// A warning for each disk that seems too small for the copies and the new logs. It is no refusal, because a file system may compress.
+/// A warning for each disk that is read-only, or seems too small for the copies and the new logs. That is no refusal, because a file
+/// system may compress.
 pub fn space_warnings(plan: &Plan, backup_dir: Option<&Path>) -> Vec<String> {
     let mut by_disk: BTreeMap<u64, (PathBuf, u64)> = BTreeMap::new();
     let mut add = |path: PathBuf, bytes: u64| {
@@ -37,7 +40,17 @@ pub fn space_warnings(plan: &Plan, backup_dir: Option<&Path>) -> Vec<String> {
             needed.div_ceil(1024)
         ))
     };
-    by_disk.into_values().filter_map(warning).collect()
+    let read_only = plan.candidates.iter().filter_map(|it| read_only_warning(&it.directory));
+    read_only.chain(by_disk.into_values().filter_map(warning)).collect()
+}
+
+/// A file system becomes read-only after an I/O error. A recovery locks each directory, even one that it only reads.
+fn read_only_warning(directory: &Path) -> Option<String> {
+    (access(directory, Access::WRITE_OK) == Err(Errno::ROFS)).then(|| format!(
+        "{} is on a read-only file system, so --execute fails. Copy the whole directory to another disk with `cp -a`, and name the copy \
+         instead. Do not leave it out: it may have the newest records",
+        directory.display()
+    ))
 }
 
 fn new_log_bytes(plan: &Plan) -> u64 {
