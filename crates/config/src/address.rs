@@ -65,6 +65,8 @@ pub const LISTENER_FORM: &str = "NAME://host:port";
 pub const VOTER_FORM: &str = "id@host:port";
 /// See [`LISTENER_FORM`].
 pub const HOST_PORT_FORM: &str = "host:port";
+/// The limit of DNS (RFC 1035). A far longer name would not fit into a record.
+const HOST_MAX_BYTES: usize = 255;
 
 /// Parses `NAME://host:port`. Hosts may be empty (all interfaces) or an IPv6 address in brackets.
 pub fn parse_listener(text: &str) -> Option<Listener> {
@@ -122,7 +124,7 @@ fn split_host_port(text: &str) -> Option<(String, u16)> {
     let host_ok =
         host.chars().all(|c| !c.is_whitespace() && !matches!(c, '/' | '@' | ',' | '[' | ']'))
             && (!host.contains(':') || host.parse::<std::net::Ipv6Addr>().is_ok());
-    host_ok.then(|| (host.to_owned(), port))
+    (host_ok && host.len() <= HOST_MAX_BYTES).then(|| (host.to_owned(), port))
 }
 
 #[cfg(test)]

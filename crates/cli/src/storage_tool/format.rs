@@ -350,6 +350,7 @@ mod tests {
             "1@localhost:1:short",
             "1@localhost:1:AAAAAAAAAAAAAAAAAAAAAA",
             &format!("{one},{one}"),
+            &one.replace("localhost", &"h".repeat(40_000)),
         ] {
             assert_eq!(parse_voters(bad, "CONTROLLER").unwrap_err().exit_code, 2, "{bad}");
         }
