@@ -369,6 +369,25 @@ fn controller_that_has_only_led_itself_can_be_replaced() {
     quorate(&[&line[..], &["--dry-run"]].concat()).assert_out(0, "make controller 2 a voter");
 }
 
+/// The controller may have given way to the wrong quorum.
+#[test]
+fn replacement_names_the_topics_that_only_the_old_log_has() {
+    use support::running::{alone, start};
+    let leader = alone(&[]);
+    let other = start(Node::dynamic(2), &["--standalone"], support::free_ports(1)[0], &[]);
+    other.await_ready();
+    for (quorum, topic) in [(&leader, "payments"), (&other, "orders")] {
+        let _broker = quorum.broker(11, 9092);
+        quorum.create(topic, &[11]);
+    }
+    let (node, _) = other.stop();
+    let line = ["quorum", "replace-controller", "-b", &leader.address, "-c", &node.file()];
+    let replace = |more: &[&str]| quorate(&[&line[..], more].concat());
+    replace(&["--start", "false"]).assert_err(3, "1 topic(s): orders");
+    assert!(node.dir().join("__cluster_metadata-0").is_dir());
+    replace(&["--dry-run", "--accept-loss"]).assert_out(0, "make controller 2 a voter");
+}
+
 /// The leader still remembers the last fetch of the stopped process.
 #[test]
 fn replacement_waits_for_the_port_of_the_controller_that_it_has_started() {

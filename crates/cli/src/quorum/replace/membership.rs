@@ -1,15 +1,14 @@
 //! Whether the node that a configuration describes can be a voter of the quorum that was found.
 
 use super::directory::{Directories, refused};
+use super::last_copy::live_image;
 use crate::failure::Failure;
-use crate::quorum::leader::ANSWER_MS;
 use quorate_base::NodeId;
-use quorate_client::{LiveOptions, Quorum};
+use quorate_client::Quorum;
 use quorate_config::StorageConfig;
 use quorate_metadata::Image;
 use quorate_ops::{ObservedQuorum, keeps_vote};
 use std::path::Path;
-use std::time::Duration;
 
 /// The configuration must be of the same kind as the quorum, or the node could not become a voter.
 pub(super) fn check_configuration(
@@ -69,9 +68,7 @@ pub(super) fn check_former_voter(
     if view.observers.iter().any(|it| it.key.id == id) && local.holder.is_some() {
         return Ok(());
     }
-    let options = LiveOptions::anonymous(quorum.addresses().to_vec(), quorum.options().clone());
-    let mut live = quorate_client::LiveImage::new(options);
-    live.catch_up(Duration::from_millis(ANSWER_MS.unsigned_abs().into()))?;
+    let live = live_image(quorum)?;
     if live.image().cluster.controller(id).is_some() {
         outln!("Controller {id} is not a voter now, but it was registered in this cluster.");
         return Ok(());

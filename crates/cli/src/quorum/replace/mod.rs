@@ -6,6 +6,7 @@
 //! leader's current state, so the command can be repeated after any interruption.
 
 mod directory;
+mod last_copy;
 mod membership;
 
 use super::change::{
@@ -21,11 +22,12 @@ use crate::peers;
 use crate::shadow::arguments::Bootstrap;
 use crate::storage_tool::format_to_join;
 use directory::{Directories, Owners, check_owners, of_other_cluster, refused, set_aside};
+use last_copy::{check_nothing_is_lost, compare_with};
 use membership::{check_configuration, check_former_voter};
 use quorate_base::{NodeId, ReplicaKey, Uuid};
-use quorate_client::{ClientError, Connection, DescribedQuorum, LiveOptions, Options, Quorum};
+use quorate_client::{ClientError, Connection, DescribedQuorum, Options, Quorum};
 use quorate_config::StorageConfig;
-use quorate_inspect::{NotCompared, Rejoining, compare_with_quorum};
+use quorate_inspect::Rejoining;
 use quorate_ops::replacement::{ALIVE, Step, fetched_while_watched, next_step};
 use quorate_ops::{ObservedQuorum, Replica, stop_controller};
 use quorate_protocol::ErrorCode;
@@ -39,8 +41,6 @@ use std::time::{Duration, Instant};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Pause between two looks at the quorum.
 const LOOK_INTERVAL: Duration = Duration::from_millis(300);
-/// How long a comparison of the logs waits for a leader. What was read of the directory gets old meanwhile.
-const ELECTION_MAX: Duration = Duration::from_secs(5);
 
 /// What becomes of the directory.
 enum Preparation {
@@ -94,6 +94,10 @@ pub fn replace(args: &Parsed) -> Result<(), Failure> {
                 )));
             }
             outln!("{} {why}.", local.metadata.display());
+            // The operator has confirmed a directory of another cluster with --cluster-id.
+            if !args.has("accept-loss") && !of_other_cluster(&local.metadata, &view.cluster_id) {
+                check_nothing_is_lost(&local, &quorum)?;
+            }
         }
     }
     if args.has("dry-run") {
@@ -248,15 +252,7 @@ fn prepare(
     let Some(found) = &local.log else { return Ok((!is_known).then_some(Preparation::Keep)) };
     let leader = view.voters.get(&view.leader_id).map(|it| it.key);
     let node = Rejoining { id, is_known, leader, leader_epoch: view.leader_epoch };
-    let options = LiveOptions::anonymous(quorum.addresses().to_vec(), quorum.options().clone());
-    let deadline = Instant::now() + ELECTION_MAX;
-    let compare = || {
-        compare_with_quorum(&found.log, &options, deadline).map_err(|error| match error {
-            NotCompared::Refused(error) => error.into(),
-            NotCompared::NoLeader(_) => Failure::failed(error.to_string()),
-        })
-    };
-    match node.why_set_aside(found, compare)? {
+    match node.why_set_aside(found, || compare_with(quorum, &found.log))? {
         Some(why) => format(&why),
         None => Ok((!is_known).then_some(Preparation::Keep)),
     }

@@ -1,0 +1,152 @@
+//! Whether the log that is about to be set aside is the last copy of some metadata.
+//!
+//! A controller that refuses its leader, or gives way to another quorum, advises this command. It cannot always know which side is
+//! right. So the command shows what only this log has, and the operator decides.
+
+use super::directory::{Directories, refused};
+use crate::failure::Failure;
+use crate::quorum::leader::ANSWER_MS;
+use quorate_client::{LiveImage, LiveOptions, Quorum};
+use quorate_inspect::{LogState, NotCompared, Relation, compare_with_quorum};
+use quorate_metadata::Image;
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+/// How long a comparison of the logs waits for a leader. What was read of the directory gets old meanwhile.
+const ELECTION_MAX: Duration = Duration::from_secs(5);
+/// How many names of each kind a message has.
+const NAMES_MAX: usize = 10;
+
+/// Refuses if the directory's log has topics, partitions, users or ACLs that the quorum lacks, unless the quorum has removed them.
+pub(super) fn check_nothing_is_lost(local: &Directories, quorum: &Quorum) -> Result<(), Failure> {
+    let Some(found) = &local.log else { return Ok(()) };
+    let Some(own) = found.log.image.as_ref().map(|it| &it.image) else { return Ok(()) };
+    if only_in(own, &Image::empty()).is_empty() {
+        return Ok(());
+    }
+    let unchecked = |failure: Failure| Failure {
+        message: format!(
+            "{}\nSo it is not known whether {} has metadata that the quorum lacks. To go on anyway, add --accept-loss",
+            failure.message,
+            local.metadata.display()
+        ),
+        ..failure
+    };
+    let doubt = match compare_with(quorum, &found.log).map_err(unchecked)? {
+        Relation::Copies => return Ok(()),
+        Relation::Incomparable => {
+            "The logs cannot be compared, so the quorum may have deleted them since this log ended"
+        }
+        Relation::Diverged(_) | Relation::Different(_) => {
+            "The quorum's log does not continue this one"
+        }
+    };
+    let lost = only_in(own, live_image(quorum).map_err(unchecked)?.image());
+    if lost.is_empty() {
+        return Ok(());
+    }
+    Err(refused(format!(
+        "{} may be the last copy of metadata that the quorum lacks:\n  {}\n{doubt}. If the quorum is right, add --accept-loss: the \
+         log is then moved aside, and not deleted. If this log is right, see \"Old copies of disks were put back\" in \
+         docs/guide/recover.md",
+        local.metadata.display(),
+        lost.join("\n  ")
+    )))
+}
+
+/// One line for each kind of metadata that `own` has and `other` lacks. Settings do not count: nothing shows which value is newer.
+fn only_in(own: &Image, other: &Image) -> Vec<String> {
+    let topics = own.topics.iter_by_name().filter_map(|it| match other.topics.by_id(it.id) {
+        None if other.topics.by_name(&it.name).is_some() => {
+            Some(format!("{} (the quorum has another topic with this name)", it.name))
+        }
+        None => Some(it.name.to_string()),
+        Some(same) => (same.partition_count < it.partition_count).then(|| {
+            format!(
+                "{} (partitions {} to {})",
+                it.name,
+                same.partition_count,
+                it.partition_count - 1
+            )
+        }),
+    });
+    let users = own.scram.iter().filter(|(kind, user, _)| other.scram.get(*kind, user).is_none());
+    let acls = own.acls.iter().filter(|it| !other.acls.contains_equal(it));
+    let kinds = [
+        ("topic(s)", BTreeSet::from_iter(topics)),
+        ("SCRAM user(s)", users.map(|(_, user, _)| user.to_string()).collect()),
+        ("principal(s) with ACLs", acls.map(|it| it.principal.to_string()).collect()),
+    ];
+    let line = |(kind, names): (&str, BTreeSet<String>)| {
+        let first: Vec<&str> = names.iter().take(NAMES_MAX).map(String::as_str).collect();
+        let more = if names.len() > NAMES_MAX { ", ..." } else { "" };
+        (!names.is_empty()).then(|| format!("{} {kind}: {}{more}", names.len(), first.join(", ")))
+    };
+    kinds.into_iter().filter_map(line).collect()
+}
+
+/// Looks for the end of a log in that of the quorum.
+pub(super) fn compare_with(quorum: &Quorum, log: &LogState) -> Result<Relation, Failure> {
+    let deadline = Instant::now() + ELECTION_MAX;
+    compare_with_quorum(log, &as_observer(quorum), deadline).map_err(|error| match error {
+        NotCompared::Refused(error) => error.into(),
+        NotCompared::NoLeader(_) => Failure::failed(error.to_string()),
+    })
+}
+
+/// Reads the quorum's metadata.
+pub(super) fn live_image(quorum: &Quorum) -> Result<LiveImage, Failure> {
+    let mut live = LiveImage::new(as_observer(quorum));
+    live.catch_up(Duration::from_millis(ANSWER_MS.unsigned_abs().into()))?;
+    Ok(live)
+}
+
+fn as_observer(quorum: &Quorum) -> LiveOptions {
+    LiveOptions::anonymous(quorum.addresses().to_vec(), quorum.options().clone())
+}
+
+#[cfg(test)]
+#[test]
+fn names_each_kind_of_metadata_that_only_one_image_has() {
+    use quorate_base::Uuid;
+    use quorate_protocol::records::*;
+    let with = |topics: &[(&str, u128, i32)]| {
+        let mut image = Image::empty();
+        for (name, id, partitions) in topics {
+            let (name, topic_id) = ((*name).into(), Uuid::from_u128(*id));
+            image.apply(&TopicRecord { name, topic_id, ..Default::default() }.into()).unwrap();
+            for partition_id in 0..*partitions {
+                let (replicas, isr) = (vec![1], vec![1]);
+                let it = PartitionRecord {
+                    topic_id,
+                    partition_id,
+                    replicas,
+                    isr,
+                    leader: 1,
+                    ..Default::default()
+                };
+                image.apply(&it.into()).unwrap();
+            }
+        }
+        image
+    };
+    let mut own = with(&[("again", 11, 1), ("both", 12, 1), ("grown", 13, 3), ("new", 14, 1)]);
+    let other = with(&[("again", 15, 1), ("both", 12, 2), ("grown", 13, 1), ("later", 16, 1)]);
+    let user = UserScramCredentialRecord { name: "ana".into(), mechanism: 1, ..Default::default() };
+    let acl = AccessControlEntryRecord {
+        id: Uuid::from_u128(17),
+        principal: "User:bo".into(),
+        resource_type: 2,
+        pattern_type: 3,
+        operation: 3,
+        permission_type: 3,
+        ..Default::default()
+    };
+    own.apply(&user.into()).and_then(|_| own.apply(&acl.into())).unwrap();
+    let topics = "3 topic(s): again (the quorum has another topic with this name), grown (partitions 1 to 2), new";
+    assert_eq!(
+        only_in(&own, &other),
+        [topics, "1 SCRAM user(s): ana", "1 principal(s) with ACLs: User:bo"]
+    );
+    assert_eq!(only_in(&own, &own), [""; 0]);
+}
