@@ -5,7 +5,8 @@ use std::ops::RangeInclusive;
 /// In a DescribeQuorum request: send the directories of present and former voters. In a response: the directories, each as
 /// an id and a UUID.
 pub const VOTER_DIRECTORIES: u32 = 20_480;
-/// In a DescribeQuorum request: send the last recovery. In a response: its epoch, as an i32.
+/// In a DescribeQuorum request: send the last recovery. In a response: its epoch, as an i32. Raft's other responses have it
+/// once a recovered log is used.
 pub const LAST_RECOVERY: u32 = 20_481;
 /// In BeginQuorumEpoch requests and in fetches: the pass. The response to a fetch repeats it if it is the right one. In
 /// other responses, it is empty and means that the pass was received. In EndQuorumEpoch requests: the pass.

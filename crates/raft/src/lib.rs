@@ -56,6 +56,7 @@ mod snapshot;
 mod static_lists;
 mod transfer;
 mod transitions;
+mod trusted_responses;
 mod uncalled;
 mod uncounted;
 mod unused_log;

@@ -12,7 +12,6 @@ use crate::peers::{Outstanding, Purpose};
 use crate::raft::{Cx, Raft};
 use crate::role::RoleState;
 use crate::same_quorum::{QuorumMatch, describe_request, described_partition};
-use crate::static_lists::majorities_meet;
 use crate::{Action, BatchId, PeerAddress, PeerResponse, RpcFailure};
 use quorate_base::{
     Epoch, NodeId, Offset, OffsetAndEpoch, RECOVERY_EPOCH_GAP, RESTORE_OFFSET_MARGIN, Time,
@@ -201,8 +200,8 @@ impl AsFollower<'_> {
         let at = self.leader_address(leader);
         let epoch = self.epoch;
         *self.refused_in_epoch_mut() = at.clone().map(|at| Refusal { at, epoch, directory: None });
-        // Any process can claim to lead and name its own address. Only a node at a known address proves a recovery.
-        let is_known = at.is_some_and(|it| self.is_known_address(&it.host, it.port));
+        // Any process can claim to lead and name its own address. Only a trusted node proves a recovery.
+        let is_known = at.is_some_and(|it| self.is_trusted(&it));
         let recovery = self.recovery_since_log_end();
         if recovery.is_some() && is_known {
             self.set_refused_recovery(cx, recovery);
@@ -458,9 +457,10 @@ impl AsFollower<'_> {
             return self.leave_refused_leader(cx);
         }
         let match_quorum = self.match_quorum(partition);
+        let is_same = self.is_same_quorum(partition);
         let refusal = self.refused_in_epoch.as_ref();
         let has_lost_records = refusal.is_some_and(|it| it.applies_to(&call.to, partition))
-            || self.mark.refused_epoch.is_some() && match_quorum == QuorumMatch::Same;
+            || self.mark.refused_epoch.is_some() && is_same;
         if has_lost_records && self.holds_committed_records() {
             // If a leader lacks records, it lacks them for its whole epoch. The next leaders of its quorum lack them too, even
             // after a snapshot hides that.
@@ -499,7 +499,6 @@ impl AsFollower<'_> {
             self.handle_bad_response(cx, call, &why);
             return self.leave_refused_leader(cx);
         }
-        let is_same = self.is_same_quorum(match_quorum, leader, &voters);
         if is_same
             && !may_give_up
             && !self.keeps_known_voters(partition)
@@ -538,24 +537,6 @@ impl AsFollower<'_> {
                 // Nothing shows that its log continues this one. A leader with a snapshot never shows its first batch, even if
                 // it still has it.
                 state.leader_log = LeaderLog::AgreesUntil(start);
-            }
-        }
-    }
-
-    /// Whether a leader that has a snapshot instead of the records to compare belongs to this replica's quorum.
-    fn is_same_quorum(&self, match_quorum: QuorumMatch, leader: NodeId, voters: &[NodeId]) -> bool {
-        if mutated!(self, TakesAnySnapshot) {
-            return true;
-        }
-        match match_quorum {
-            QuorumMatch::Same => true,
-            QuorumMatch::Other | QuorumMatch::OtherDisk => false,
-            // Only the node ids are left to compare.
-            QuorumMatch::Undecided | QuorumMatch::Unknown => {
-                let known = self.history.at(self.committed_floor());
-                let listed = known.get(leader);
-                let is_static = listed.is_some_and(|voter| voter.key.directory_id.is_none());
-                is_static && majorities_meet(&known.ids(), voters)
             }
         }
     }

@@ -9,7 +9,7 @@ use crate::handler::AsFollower;
 use crate::mutant::mutated;
 use crate::peers::{Outstanding, Purpose};
 use crate::raft::{Cx, Raft};
-use crate::same_quorum::{QuorumMatch, describe_request, described_partition, leader_directories};
+use crate::same_quorum::{describe_request, described_partition, leader_directories};
 use crate::{Action, PeerAddress, PeerResponse, RpcFailure};
 use quorate_base::{Epoch, NodeId, Time, Uuid};
 use quorate_protocol::messages::describe_quorum_response::PartitionData;
@@ -47,8 +47,10 @@ impl AsFollower<'_> {
     /// The leader at this address lacks committed records.
     pub(crate) fn note_lost_by(&mut self, cx: &Cx, leader: NodeId, to: PeerAddress) {
         // Any process can claim to lead and name its own address.
-        let is_known = self.is_known_address(&to.host, to.port);
-        if is_known && self.mark.refused_epoch.is_none() && self.holds_committed_records() {
+        if self.is_trusted(&to)
+            && self.mark.refused_epoch.is_none()
+            && self.holds_committed_records()
+        {
             let ask_until = cx.now.time + self.config.fetch_timeout * 2;
             let epoch = self.epoch;
             *self.refused_leader_to_ask_mut() =
@@ -103,7 +105,8 @@ impl Raft {
             return;
         }
         self.as_follower().note_refused_directory(&call.to, partition);
-        if self.match_quorum(partition) == QuorumMatch::Same
+        // What is enough to let a snapshot replace this log must be enough to keep it.
+        if self.is_same_quorum(partition)
             // One voter that leads alone from an old or reformatted disk says nothing about the quorum's later leaders.
             && self.keeps_known_voters(partition)
             && !mutated!(self, ForgetsLostRecords)

@@ -108,6 +108,8 @@ pub enum Mutant {
     DeposesEarlierLeader,
     /// A recovered replica without a leader tells its epoch to the former voters.
     LeaksRecoveredEpoch,
+    /// A former voter takes the epoch of a recovery, and saves that recovery only once it has compared the logs.
+    IgnoresToldRecovery,
     /// Voters that were recovered together elect a leader without a look for the earlier voters.
     SeveralRecoveredAskNobody,
     /// A broker learns an epoch that only one voter has.

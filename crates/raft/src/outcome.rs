@@ -21,6 +21,7 @@ impl Raft {
         let responded = !matches!(result, Err(Timeout | Disconnected | Refused | Unreachable));
         self.peers.note_response(&call.to, responded);
         self.note_last_response(&call, &result);
+        let recovery = result.as_ref().ok().and_then(|it| self.note_trusted_response(&call.to, it));
         if result.as_ref().is_err_and(|it| *it != RpcFailure::UnsupportedVersion) {
             self.as_follower().was_out_of_reach(call.to.node);
         }
@@ -59,6 +60,9 @@ impl Raft {
             Purpose::ProbeOwnAddress => {
                 self.as_leader().handle_own_address_response(cx, &call, &result)
             }
+        }
+        if let Some(recovery) = recovery {
+            self.save_told_recovery(cx, recovery);
         }
     }
 

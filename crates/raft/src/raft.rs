@@ -98,6 +98,8 @@ pub struct Raft {
     pub(crate) refused_in_epoch: Option<crate::lost_by_quorum::Refusal>,
     /// A refused leader that has not said yet which quorum it leads.
     pub(crate) refused_leader_to_ask: Option<crate::lost_by_quorum::RefusedLeader>,
+    /// The host and port of the last leader that a trusted controller has named (`trusted_responses.rs`).
+    pub(crate) named_leader_at: Option<(String, i32)>,
     /// The leader that this observer refused last, its epoch, and when to try it again.
     pub(crate) refused_leader: Option<(NodeId, Epoch, Time)>,
     /// How the other controllers respond while there is no leader.
@@ -210,6 +212,7 @@ impl Raft {
             refused_logs: BTreeMap::new(),
             refused_in_epoch: None,
             refused_leader_to_ask: None,
+            named_leader_at: None,
             leaderless: crate::leaderless::Leaderless::default(),
             clock: crate::clock_difference::ClockDifference::default(),
             lone_voter: LoneVoter::default(),
@@ -348,6 +351,7 @@ impl Raft {
         if matches!(request, PeerRequest::Vote(_) | PeerRequest::BeginQuorumEpoch(_)) {
             self.calls = Calls::Arrive;
         }
+        let first = cx.actions.len();
         match request {
             PeerRequest::Vote(r) => self.handle_vote(cx, token, &listener, version, &r),
             PeerRequest::BeginQuorumEpoch(r) => {
@@ -373,6 +377,7 @@ impl Raft {
                 panic!("the node responds to ApiVersions requests itself")
             }
         }
+        self.tell_recovery(cx, first, token, version);
     }
 
     /// Does everything that is due, whatever the event was. Outgoing requests depend on state and time only, so a lost

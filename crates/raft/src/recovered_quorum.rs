@@ -118,7 +118,11 @@ impl AsFollower<'_> {
 }
 
 pub(crate) fn told_recovery(described: &PartitionData) -> Option<Epoch> {
-    let (_, bytes) = described.unknown_tags.iter().find(|(tag, _)| *tag == LAST_RECOVERY)?;
+    recovery_in(&described.unknown_tags)
+}
+
+pub(crate) fn recovery_in(tags: &UnknownTags) -> Option<Epoch> {
+    let (_, bytes) = tags.iter().find(|(tag, _)| *tag == LAST_RECOVERY)?;
     let epoch = Epoch::from_be_bytes(Bytes::as_ref(bytes).try_into().ok()?);
     Some(epoch).filter(|it| *it >= 0)
 }

@@ -10,10 +10,12 @@
 
 use crate::handler::AsFollower;
 use crate::log_comparison::LeaderLog;
+use crate::mutant::mutated;
 use crate::peers::{Outstanding, Purpose};
 use crate::raft::{Cx, Raft};
 use crate::recovered_quorum::told_recovery;
 use crate::role::RoleState;
+use crate::static_lists::majorities_meet;
 use crate::voter_set::known_directory;
 use crate::{Action, PeerAddress, PeerRequest, PeerResponse, RpcFailure};
 use bytes::{BufMut, Bytes, BytesMut};
@@ -196,6 +198,26 @@ impl Raft {
             QuorumMatch::Undecided
         } else {
             QuorumMatch::Unknown
+        }
+    }
+
+    /// Whether a leader belongs to this replica's quorum, as far as that can be known without a batch to compare.
+    pub(crate) fn is_same_quorum(&self, described: &PartitionData) -> bool {
+        if mutated!(self, TakesAnySnapshot) {
+            return true;
+        }
+        match self.match_quorum(described) {
+            QuorumMatch::Same => true,
+            QuorumMatch::Other | QuorumMatch::OtherDisk => false,
+            // Only the node ids are left to compare.
+            QuorumMatch::Undecided | QuorumMatch::Unknown => {
+                let known = self.history.at(self.committed_floor());
+                let listed = known.get(NodeId(described.leader_id));
+                let is_static = listed.is_some_and(|voter| voter.key.directory_id.is_none());
+                let voters: Vec<NodeId> =
+                    described.current_voters.iter().map(|it| key_of(it).id).collect();
+                is_static && majorities_meet(&known.ids(), &voters)
+            }
         }
     }
 

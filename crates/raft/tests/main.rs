@@ -47,6 +47,7 @@ mod slow_disks;
 mod snapshot_pause;
 mod static_lists;
 mod transcripts;
+mod trusted_responses;
 mod uncounted;
 mod unsynced;
 mod unused_log;

@@ -92,6 +92,7 @@ const IN_RAFT: &[Search<quorate_raft::Mutant>] = {
         (RestoredLeadsAnyway, 0..100, Some(RestoresAlone)),
         (OverlooksFirstUse, 0..100, Some(StartsFormerVoters)),
         (LeaksRecoveredEpoch, 0..200, Some(StartsFormerVoters)),
+        (IgnoresToldRecovery, 0..200, Some(StartsFormerVoters)),
         (DeposesEarlierLeader, 0..100, Some(RecoversUnreachable)),
         (SeveralRecoveredAskNobody, 0..100, Some(RecoversUnreachable)),
         (TellsBrokersAnyEpoch, 0..300, Some(OpensPort)),

@@ -114,8 +114,31 @@ impl World {
         // From now on, it may not exit.
         self.hosts.get_mut(&id).expect("it exists").is_mistaken = false;
         self.switch_on(&[id]);
+        // Of five voters, the other three could still learn the epoch from the first.
+        if self.options.voter_count == 3 && self.operator.prng.chance(1, 2) {
+            self.fail_after_first_call(id, &others);
+        }
         self.wait_until("the recovered voter leads again", |it| it.is_active(id));
         None
+    }
+
+    /// The recovered voter fails as soon as a former voter has learned its epoch. They have not compared their logs yet.
+    fn fail_after_first_call(&mut self, id: NodeId, others: &[NodeId]) {
+        let is_told = |world: &World, other: &NodeId| {
+            let raft = world.hosts[other].process.as_ref().map(|it| it.node.raft());
+            raft.is_some_and(|it| it.is_voter() && it.epoch() >= RECOVERY_EPOCH_MARGIN)
+        };
+        let deadline = self.now + OFF * 2;
+        while !others.iter().any(|it| is_told(self, it)) && self.advance(deadline) {}
+        self.switch_off(&[id], "fails at once");
+        self.pass(OFF * 2);
+        for other in others {
+            assert!(
+                !(is_told(self, other) && self.is_active(*other)),
+                "ONE LEADER: c{other} leads with the epoch of a recovery that has left it out"
+            );
+        }
+        self.switch_on(&[id]);
     }
 
     /// Makes these voters the only ones, with the log of the first, as `quorate recover` does.

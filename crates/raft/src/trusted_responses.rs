@@ -1,0 +1,127 @@
+//! What a replica believes of a response, beyond the epoch and the leader.
+//!
+//! Any process can send a request, so no request makes a replica save a refusal. But a replica calls only the addresses of its voters
+//! and of its configuration, and the leaders that are named there. Their responses count:
+//!
+//! - The leader that they name is trusted too. It may have become a voter while this replica was down.
+//! - A recovered node tells its recovery together with its epoch. A former voter that had only the epoch could elect a leader that looks
+//!   later than the recovery. It cannot always compare logs first: the leader may fail, or have this replica's id on a new machine.
+
+use crate::mutant::mutated;
+use crate::raft::{Cx, Raft};
+use crate::recovered_quorum::recovery_in;
+use crate::{Action, PeerAddress, PeerResponse, RequestId};
+use quorate_base::{Epoch, RECOVERY_EPOCH_GAP};
+use quorate_protocol::{AnyResponse, ErrorCode, UnknownTags};
+
+/// The parts that the responses to Vote, BeginQuorumEpoch, EndQuorumEpoch and Fetch share.
+struct Told<'a> {
+    error_code: i16,
+    epoch: Epoch,
+    leader_at: Option<(&'a str, i32)>,
+    tags: &'a UnknownTags,
+}
+
+impl Told<'_> {
+    fn in_response(response: &PeerResponse) -> Option<Told<'_>> {
+        macro_rules! told {
+            ($response:ident, $partition:expr, $leader:expr) => {{
+                let named =
+                    $response.node_endpoints.iter().find(|it| it.node_id == $leader.leader_id);
+                Told {
+                    error_code: $partition.error_code,
+                    epoch: $leader.leader_epoch,
+                    leader_at: named.map(|it| (it.host.as_str(), it.port.into())),
+                    tags: &$response.unknown_tags,
+                }
+            }};
+            ($response:ident) => {{
+                let partition = $response.topics.first()?.partitions.first()?;
+                told!($response, partition, partition)
+            }};
+        }
+        Some(match response {
+            PeerResponse::Vote(it) => told!(it),
+            PeerResponse::BeginQuorumEpoch(it) => told!(it),
+            PeerResponse::EndQuorumEpoch(it) => told!(it),
+            PeerResponse::Fetch(it) => {
+                let partition = it.responses.first()?.partitions.first()?;
+                told!(it, partition, partition.current_leader)
+            }
+            _ => return None,
+        })
+    }
+}
+
+impl Raft {
+    /// Whether the process at this address may make this replica save a refusal.
+    pub(crate) fn is_trusted(&self, at: &PeerAddress) -> bool {
+        let named = self.named_leader_at.as_ref();
+        named.is_some_and(|(host, port)| (host, *port) == (&at.host, at.port.into()))
+            || self.is_known_address(&at.host, at.port)
+    }
+
+    /// Called before a response is handled. Returns the recovery that it tells together with its epoch.
+    pub(crate) fn note_trusted_response(
+        &mut self,
+        from: &PeerAddress,
+        response: &PeerResponse,
+    ) -> Option<Epoch> {
+        // With this error, another disk has that voter's address now.
+        let told = Told::in_response(response)
+            .filter(|it| it.error_code != ErrorCode::InvalidVoterKey.code())?;
+        let known = self.named_leader_at.as_ref().map(|(host, port)| (host.as_str(), *port));
+        if let Some((host, port)) =
+            told.leader_at.filter(|it| Some(*it) != known && self.is_trusted(from))
+        {
+            self.named_leader_at = Some((host.to_owned(), port));
+        }
+        recovery_in(told.tags)
+            .filter(|it| *it <= told.epoch && self.was_left_out_of(*it) && self.is_trusted(from))
+    }
+
+    /// Called after that response. A replica that has not taken the epoch may only have looked for another quorum.
+    pub(crate) fn save_told_recovery(&mut self, cx: &mut Cx, recovery: Epoch) {
+        if self.epoch >= recovery && !mutated!(self, IgnoresToldRecovery) {
+            // This ends when the replica has compared its log with that of a leader, and follows it.
+            self.mark.refused_recovery = Some(recovery);
+            cx.push(Action::SaveCommitted(self.mark.clone()));
+        }
+    }
+
+    /// Whether this voter has records from before a recovery that it knew nothing of.
+    fn was_left_out_of(&self, recovery: Epoch) -> bool {
+        recovery.saturating_sub(self.log.last_epoch()) >= RECOVERY_EPOCH_GAP
+            && recovery > self.last_recovery()
+            && !self.is_left_behind_by_recovery()
+            && self.has_records_to_lose()
+            && (self.is_voter() || self.can_be_elected())
+    }
+
+    /// Adds the last recovery to the response to this request, if it is among the actions from index `first` on. An unused log may
+    /// still give way, so it must not stop the elections of the earlier voters.
+    pub(crate) fn tell_recovery(
+        &self,
+        cx: &mut Cx,
+        first: usize,
+        request: RequestId,
+        version: i16,
+    ) {
+        if self.last_recovery() < RECOVERY_EPOCH_GAP || self.is_unused() {
+            return;
+        }
+        for action in &mut cx.actions[first..] {
+            let Action::Respond { token, response } = action else { continue };
+            // The earlier versions have no tagged fields.
+            let tags = match response {
+                _ if *token != request => continue,
+                AnyResponse::Vote(it) => &mut it.unknown_tags,
+                AnyResponse::BeginQuorumEpoch(it) if version >= 1 => &mut it.unknown_tags,
+                AnyResponse::EndQuorumEpoch(it) if version >= 1 => &mut it.unknown_tags,
+                AnyResponse::Fetch(it) if version >= 12 => &mut it.unknown_tags,
+                _ => continue,
+            };
+            self.add_last_recovery(true, tags);
+        }
+    }
+}

@@ -1,0 +1,143 @@
+//! A voter believes the controllers that it calls: which leader they name, and whether their quorum was recovered.
+
+use crate::replica::*;
+use quorate_base::{RECOVERY_EPOCH_MARGIN, UnusedLog};
+use quorate_protocol::messages::fetch_response::{EpochEndOffset, PartitionData, SnapshotId};
+use quorate_protocol::own_tags::LAST_RECOVERY;
+
+const RECOVERY: i32 = 4 + RECOVERY_EPOCH_MARGIN;
+
+/// Voter 1 has committed its whole log, and asks another voter who leads.
+fn returning(last_recovery: i32) -> (Replica, RpcId) {
+    let (mut one, mut actions) = Setup {
+        dynamic: true,
+        state: Some(epoch(4)),
+        committed: Some(at(10, 4)),
+        last_batches: vec![id_of(&last_batch())],
+        last_recovery: Some(last_recovery),
+        ..Setup::default()
+    }
+    .start();
+    one.ignores_describe = true;
+    loop {
+        match sent_fetch(&actions) {
+            Some((rpc, _)) => return (one, rpc),
+            None => actions = one.timeout(),
+        }
+    }
+}
+
+/// A new machine has this voter's id and leads, so there is no log to compare.
+#[test]
+fn former_voter_saves_the_recovery_with_its_epoch() {
+    // The second one took part in the recovery. The third one does not learn the epoch.
+    for (own, told_epoch, is_left_out) in
+        [(0, RECOVERY, true), (RECOVERY, RECOVERY, false), (0, 0, false)]
+    {
+        let (mut one, rpc) = returning(own);
+        let PeerResponse::Fetch(mut response) = leader_named(NodeId(1), told_epoch) else {
+            panic!()
+        };
+        response.unknown_tags.insert(LAST_RECOVERY, RECOVERY.to_be_bytes().to_vec().into());
+        let actions = one.respond(rpc, PeerResponse::Fetch(response));
+        assert_eq!(one.saved_mark.refused_recovery, is_left_out.then_some(RECOVERY), "{actions:?}");
+        let (response, _) = one.vote(Ask { log: at(10, 4), ..vote(2, RECOVERY + 1) });
+        assert_eq!(response.vote_granted, !is_left_out);
+    }
+}
+
+/// A copy of the cluster runs at an address in its configuration.
+#[test]
+fn only_voter_is_not_left_behind_by_another_quorum() {
+    let bootstrap_servers = vec![("n2".to_owned(), 9093)];
+    let setup =
+        Setup { dynamic: true, voters: vec![NodeId(1)], bootstrap_servers, ..Setup::default() };
+    let (mut one, actions) = Setup { last_recovery: Some(0), ..setup }.start();
+    let (rpc, _) = sent_fetch(&actions).expect("it asks who leads");
+    let PeerResponse::Fetch(mut response) = leader_named(NodeId(2), RECOVERY) else { panic!() };
+    response.unknown_tags.insert(LAST_RECOVERY, RECOVERY.to_be_bytes().to_vec().into());
+    one.ignores_describe = true;
+    one.respond(rpc, PeerResponse::Fetch(response));
+    assert_eq!(one.saved_mark.refused_recovery, None);
+}
+
+#[test]
+fn only_a_used_log_tells_its_recovery() {
+    for unused in [None, Some(UnusedLog::Recovered { from_epoch: 2 })] {
+        let state = Some(ElectionState { unused, ..epoch(RECOVERY) });
+        let setup =
+            Setup { state, last_recovery: Some(RECOVERY), dynamic: true, ..Setup::default() };
+        let (mut one, _) = Setup { voters: vec![NodeId(1)], ..setup }.start();
+        for (version, has_tags, request) in [
+            (0, true, PeerRequest::Vote(vote(2, 5).request())),
+            (0, false, PeerRequest::BeginQuorumEpoch(begin_request(2, 4))),
+            (1, true, PeerRequest::BeginQuorumEpoch(begin_request(2, 4))),
+            (0, false, PeerRequest::EndQuorumEpoch(end_request(2, 4))),
+            (1, true, PeerRequest::EndQuorumEpoch(end_request(2, 4))),
+            (12, true, PeerRequest::Fetch(fetch_by(key(-1), 4, 10, 4))),
+        ] {
+            let tags = match answered(&one.ask(version, request.clone())) {
+                AnyResponse::Vote(it) => it.unknown_tags,
+                AnyResponse::BeginQuorumEpoch(it) => it.unknown_tags,
+                AnyResponse::EndQuorumEpoch(it) => it.unknown_tags,
+                AnyResponse::Fetch(it) => it.unknown_tags,
+                other => panic!("{other:?}"),
+            };
+            assert_eq!(!tags.is_empty(), has_tags && unused.is_none(), "{request:?}");
+        }
+    }
+}
+
+/// Responds to the next DescribeQuorum.
+fn describe(one: &mut Replica, mut actions: Vec<Action>, response: PeerResponse) -> Vec<Action> {
+    while one.ms < 5000 {
+        match sent_describe(&actions) {
+            Some(rpc) => return one.respond(rpc, response),
+            None => actions = one.timeout(),
+        }
+    }
+    Vec::new()
+}
+
+/// The leader's log ends before the committed records of this voter.
+fn lacking(leader: i32) -> PartitionData {
+    let diverging_epoch = EpochEndOffset { epoch: 2, end_offset: 5, ..Default::default() };
+    PartitionData { diverging_epoch, ..from(NodeId(leader), 6) }
+}
+
+/// Node 4 became a voter while this one was down, so its address is not known here.
+#[test]
+fn refusal_of_a_new_voter_is_saved() {
+    let (mut one, rpc) = returning(0);
+    let (rpc, _) = sent_fetch(&one.respond(rpc, leader_named(NodeId(4), 6))).expect("it compares");
+    let actions = one.respond_to_fetch(rpc, lacking(4));
+    describe(&mut one, actions, described_with_known_voters(4, 6));
+    assert_eq!(one.saved_mark.refused_epoch, Some(6));
+}
+
+/// Kafka's leader of a static quorum names no directories.
+#[test]
+fn refusal_is_saved_and_heeded_under_kafkas_static_leader() {
+    let start = |refused_epoch| {
+        let last_batches = vec![id_of(&last_batch())];
+        let setup =
+            Setup { refused_epoch, last_batches, committed: Some(at(10, 4)), ..Setup::default() };
+        let (mut one, _) = Setup { state: Some(epoch(4)), ..setup }.start();
+        one.ignores_describe = true;
+        let (rpc, _) = one.follow(2, 6);
+        (one, rpc)
+    };
+    let (mut one, rpc) = start(None);
+    let actions = one.respond_to_fetch(rpc, lacking(2));
+    describe(&mut one, actions, described(2, 6, None));
+    assert_eq!(one.saved_mark.refused_epoch, Some(6));
+
+    for refused_epoch in [Some(5), None] {
+        let (mut one, rpc) = start(refused_epoch);
+        let snapshot_id = SnapshotId { end_offset: 50, epoch: 6, ..Default::default() };
+        let actions =
+            one.respond_to_fetch(rpc, PartitionData { snapshot_id, ..from(NodeId(2), 6) });
+        describe(&mut one, actions, described(2, 6, None));
+        assert_eq!(one.raft.leader().is_some(), refused_epoch.is_none());
+    }
+}
