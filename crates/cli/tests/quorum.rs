@@ -383,7 +383,9 @@ fn replacement_names_the_topics_that_only_the_old_log_has() {
     let (node, _) = other.stop();
     let line = ["quorum", "replace-controller", "-b", &leader.address, "-c", &node.file()];
     let replace = |more: &[&str]| quorate(&[&line[..], more].concat());
-    replace(&["--start", "false"]).assert_err(3, "1 topic(s): orders");
+    let refusal = replace(&["--start", "false"]);
+    refusal.assert_err(3, "1 topic(s) only here: orders");
+    refusal.assert_err(3, "1 topic(s) only in the quorum: payments");
     assert!(node.dir().join("__cluster_metadata-0").is_dir());
     replace(&["--dry-run", "--accept-loss"]).assert_out(0, "make controller 2 a voter");
 }

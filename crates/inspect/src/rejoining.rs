@@ -77,6 +77,12 @@ impl Rejoining {
                 "holds committed changes that the quorum has not, up to offset {committed}: it was recovered or restored \
                  without them"
             )),
+            // A voter truncates nothing for a leader that was recovered without it.
+            Relation::Diverged(_)
+                if found.refused_recovery.is_some() || self.before_recovery(found).is_some() =>
+            {
+                Some("holds records that a recovery has left out".into())
+            }
             Relation::Incomparable if found.refused_epoch.or(found.refused_recovery).is_some() => Some(
                 "holds a log that its controller has refused to give up: it may be the last copy of committed changes".into(),
             ),
@@ -192,6 +198,19 @@ fn log_from_before_a_recovery_is_set_aside_although_it_fits() {
     for (leader_epoch, is_set_aside) in [(3, false), (2 + RESTORE_EPOCH_MARGIN, true)] {
         let node = Rejoining { id: NodeId(1), is_known: false, leader: None, leader_epoch };
         let why = node.why_set_aside(&found, || Ok::<_, ()>(Relation::Copies)).unwrap();
+        assert_eq!(why.is_some(), is_set_aside);
+    }
+}
+
+#[cfg(test)]
+#[test]
+fn uncommitted_records_are_set_aside_only_after_a_recovery() {
+    let end = quorate_base::OffsetAndEpoch { offset: 9, epoch: 2 };
+    let mut found = Inspection { committed: Some(end), ..Inspection::default() };
+    found.log.end = quorate_base::OffsetAndEpoch { offset: 12, epoch: 2 };
+    for (leader_epoch, is_set_aside) in [(3, false), (2 + RESTORE_EPOCH_MARGIN, true)] {
+        let node = Rejoining { id: NodeId(1), is_known: true, leader: None, leader_epoch };
+        let why = node.why_set_aside(&found, || Ok::<_, ()>(Relation::Diverged(9))).unwrap();
         assert_eq!(why.is_some(), is_set_aside);
     }
 }

@@ -403,7 +403,7 @@ fn keeps_its_log_until_replaced(quorum: &mut Quorum, leader: i32, id: i32) -> Te
     let has_topic = |bytes: &[u8]| String::from_utf8_lossy(bytes).contains("unknown-to-the-kept");
     ensure!(files.iter().any(|(_, bytes)| has_topic(bytes)), "{id} gave up committed records");
     let refusal = quorum.replace_controller(id).err().map(|it| it.0).unwrap_or_default();
-    ensure!(refusal.contains("1 topic(s): unknown-to-the-kept"), "no refusal: {refusal}");
+    ensure!(refusal.contains("1 topic(s) only here: unknown-to-the-kept"), "no refusal: {refusal}");
     quorum.replace_controller_with(id, &["--accept-loss"])?;
     let (now, _) = quorum.await_leader_where(&format!("{id} votes"), |_, seen| {
         seen.current_voters.iter().any(|it| it.replica_id == id)

@@ -95,7 +95,7 @@ pub fn command() -> Command {
                         "ID",
                         "The cluster's id: required to move aside a directory that belongs to another cluster",
                     ),
-                    flag("accept-loss", "Move the log aside even if it has topics, users or ACLs that the quorum lacks"),
+                    flag("accept-loss", "Move the log aside even if it may have changes that the quorum lacks"),
                     dry_run(),
                 ]),
             Command::new("transfer-leader")

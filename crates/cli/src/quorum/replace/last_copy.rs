@@ -8,7 +8,7 @@ use crate::failure::Failure;
 use crate::quorum::leader::ANSWER_MS;
 use quorate_client::{LiveImage, LiveOptions, Quorum};
 use quorate_inspect::{LogState, NotCompared, Relation, compare_with_quorum};
-use quorate_metadata::Image;
+use quorate_metadata::{Image, QuotaEntity};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
@@ -16,45 +16,55 @@ use std::time::{Duration, Instant};
 const ELECTION_MAX: Duration = Duration::from_secs(5);
 /// How many names of each kind a message has.
 const NAMES_MAX: usize = 10;
+const DECIDE: &str = "If the quorum is right, add --accept-loss: the log is then moved aside, and not deleted. If this log is right, see \
+     \"Old copies of disks were put back\" in docs/guide/recover.md";
 
-/// Refuses if the directory's log has topics, partitions, users or ACLs that the quorum lacks, unless the quorum has removed them.
+/// Refuses if the directory's log may have changes of users or administrators that the quorum lacks.
 pub(super) fn check_nothing_is_lost(local: &Directories, quorum: &Quorum) -> Result<(), Failure> {
     let Some(found) = &local.log else { return Ok(()) };
-    let Some(own) = found.log.image.as_ref().map(|it| &it.image) else { return Ok(()) };
-    if only_in(own, &Image::empty()).is_empty() {
+    let dir = local.metadata.display();
+    let has_refused = found.refused_epoch.or(found.refused_recovery).is_some();
+    let read = found.log.image.as_ref();
+    if has_refused && read.map_or(0, |it| it.at.offset) < found.committed_end() {
+        return Err(refused(format!(
+            "{dir} may be the last copy of some metadata: its controller has refused the quorum's log, and its own cannot be read to \
+             the end. {DECIDE}"
+        )));
+    }
+    let Some(own) = read.map(|it| &it.image) else { return Ok(()) };
+    let was_used = own.cluster.brokers().next().is_some();
+    if !was_used && only_in(own, &Image::empty()).is_empty() {
         return Ok(());
     }
     let unchecked = |failure: Failure| Failure {
         message: format!(
-            "{}\nSo it is not known whether {} has metadata that the quorum lacks. To go on anyway, add --accept-loss",
-            failure.message,
-            local.metadata.display()
+            "{}\nSo it is not known whether {dir} has metadata that the quorum lacks. To go on anyway, add --accept-loss",
+            failure.message
         ),
         ..failure
     };
-    let doubt = match compare_with(quorum, &found.log).map_err(unchecked)? {
+    let has_other_commits = match compare_with(quorum, &found.log).map_err(unchecked)? {
         Relation::Copies => return Ok(()),
-        Relation::Incomparable => {
-            "The logs cannot be compared, so the quorum may have deleted them since this log ended"
-        }
-        Relation::Diverged(_) | Relation::Different(_) => {
-            "The quorum's log does not continue this one"
-        }
+        Relation::Different(_) => true,
+        Relation::Diverged(at) => at < found.committed_end() || has_refused,
+        Relation::Incomparable => has_refused,
     };
-    let lost = only_in(own, live_image(quorum).map_err(unchecked)?.image());
-    if lost.is_empty() {
+    let live = live_image(quorum).map_err(unchecked)?;
+    let mut lines = only_in(own, live.image());
+    // Next to a log that is only old, or that no broker has used, these would be the quorum's own changes.
+    if has_other_commits && was_used {
+        lines.extend(other_differences(own, live.image()));
+    }
+    if lines.is_empty() {
         return Ok(());
     }
     Err(refused(format!(
-        "{} may be the last copy of metadata that the quorum lacks:\n  {}\n{doubt}. If the quorum is right, add --accept-loss: the \
-         log is then moved aside, and not deleted. If this log is right, see \"Old copies of disks were put back\" in \
-         docs/guide/recover.md",
-        local.metadata.display(),
-        lost.join("\n  ")
+        "{dir} may be the last copy of changes that the quorum lacks:\n  {}\nThe quorum may also have changed these itself since. {DECIDE}",
+        lines.join("\n  ")
     )))
 }
 
-/// One line for each kind of metadata that `own` has and `other` lacks. Settings do not count: nothing shows which value is newer.
+/// One line for each kind of metadata that `own` has and `other` lacks.
 fn only_in(own: &Image, other: &Image) -> Vec<String> {
     let topics = own.topics.iter_by_name().filter_map(|it| match other.topics.by_id(it.id) {
         None if other.topics.by_name(&it.name).is_some() => {
@@ -72,11 +82,43 @@ fn only_in(own: &Image, other: &Image) -> Vec<String> {
     });
     let users = own.scram.iter().filter(|(kind, user, _)| other.scram.get(*kind, user).is_none());
     let acls = own.acls.iter().filter(|it| !other.acls.contains_equal(it));
-    let kinds = [
-        ("topic(s)", BTreeSet::from_iter(topics)),
-        ("SCRAM user(s)", users.map(|(_, user, _)| user.to_string()).collect()),
-        ("principal(s) with ACLs", acls.map(|it| it.principal.to_string()).collect()),
-    ];
+    lines([
+        ("topic(s) only here", topics.collect()),
+        ("SCRAM user(s) only here", users.map(|(_, user, _)| user.to_string()).collect()),
+        ("principal(s) with ACLs only here", acls.map(|it| it.principal.to_string()).collect()),
+    ])
+}
+
+/// The same for what `own` may have deleted or changed.
+fn other_differences(own: &Image, other: &Image) -> Vec<String> {
+    let diff = own.diff(other);
+    let topics = diff.topics().filter(|it| it.old.is_none()).filter_map(|it| it.new);
+    let users = diff.scram().filter(|it| it.new.is_some());
+    let acls = other.acls.iter().filter(|it| !own.acls.contains_equal(it));
+    let entity = |it: &QuotaEntity| {
+        let parts = it
+            .parts()
+            .iter()
+            .map(|(kind, name)| format!("{kind}={}", name.as_deref().unwrap_or("<default>")));
+        Vec::from_iter(parts).join("/")
+    };
+    lines([
+        ("topic(s) only in the quorum", topics.map(|it| it.name.to_string()).collect()),
+        (
+            "SCRAM user(s) with another password in the quorum",
+            users.map(|it| it.key.1.to_string()).collect(),
+        ),
+        (
+            "principal(s) with ACLs only in the quorum",
+            acls.map(|it| it.principal.to_string()).collect(),
+        ),
+        ("resource(s) with other settings", diff.configs().map(|it| it.key.to_string()).collect()),
+        ("client(s) with other quotas", diff.client_quotas().map(|it| entity(it.key)).collect()),
+    ])
+}
+
+/// A line for each kind that has names.
+fn lines<const N: usize>(kinds: [(&str, BTreeSet<String>); N]) -> Vec<String> {
     let line = |(kind, names): (&str, BTreeSet<String>)| {
         let first: Vec<&str> = names.iter().take(NAMES_MAX).map(String::as_str).collect();
         let more = if names.len() > NAMES_MAX { ", ..." } else { "" };
@@ -143,10 +185,16 @@ fn names_each_kind_of_metadata_that_only_one_image_has() {
         ..Default::default()
     };
     own.apply(&user.into()).and_then(|_| own.apply(&acl.into())).unwrap();
-    let topics = "3 topic(s): again (the quorum has another topic with this name), grown (partitions 1 to 2), new";
+    let topics = "3 topic(s) only here: again (the quorum has another topic with this name), grown (partitions 1 to 2), new";
     assert_eq!(
         only_in(&own, &other),
-        [topics, "1 SCRAM user(s): ana", "1 principal(s) with ACLs: User:bo"]
+        [topics, "1 SCRAM user(s) only here: ana", "1 principal(s) with ACLs only here: User:bo"]
     );
-    assert_eq!(only_in(&own, &own), [""; 0]);
+    assert_eq!([only_in(&own, &own), other_differences(&own, &own)].concat(), [""; 0]);
+    let revoked = [
+        "2 topic(s) only in the quorum: again, new",
+        "1 SCRAM user(s) with another password in the quorum: ana",
+        "1 principal(s) with ACLs only in the quorum: User:bo",
+    ];
+    assert_eq!(other_differences(&other, &own), revoked);
 }
