@@ -113,6 +113,14 @@ impl Rejoining {
             // The logs of two static quorums look the same. If this one is right, the leader's snapshot would replace it anyway.
             return Some("holds a log that cannot be compared with the leader's");
         };
+        if found.meta().is_some_and(|meta| {
+            known.voters.iter().any(|it| it.key.directory_id == meta.directory_id)
+        }) {
+            // It follows only if the leader remembers it. Then the leader's snapshot would replace this log anyway.
+            return Some(
+                "holds the log of a voter that the quorum does not list, which cannot be compared",
+            );
+        }
         let leader = self.leader?;
         let is_known = known.voters.iter().any(|it| it.key == leader);
         (!is_known)

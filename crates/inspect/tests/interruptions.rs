@@ -156,17 +156,21 @@ fn repeated_command_names_the_voters_that_are_not_marked() {
     assert_eq!(plan(&same).unwrap().unmarked_voters().len(), 0);
 }
 
-/// One bit raises the epoch of a batch before the snapshot. That is no interrupted installation.
+/// One bit raises the epoch of a batch before the snapshot. That is no interrupted installation. If the next batch is damaged too,
+/// nothing shows that this epoch is wrong.
 #[test]
 fn damaged_log_does_not_count_as_replaced() {
-    let golden = with_snapshot(OffsetAndEpoch { offset: 45, epoch: 3 }, None);
-    let mut bytes = fs::read(golden.dir.join(LOG)).unwrap();
-    for (offset, epoch) in [(43, 67), (44, 3), (45, 3), (46, 3)] {
-        bytes.extend(leader_change(offset, epoch, &ALL));
+    for damaged_batch in [None, Some(44)] {
+        let golden = with_snapshot(OffsetAndEpoch { offset: 45, epoch: 3 }, None);
+        let mut bytes = fs::read(golden.dir.join(LOG)).unwrap();
+        for (offset, epoch) in [(43, 67), (44, 3), (45, 3), (46, 3)] {
+            bytes.extend(leader_change(offset, epoch, &ALL));
+            *bytes.last_mut().unwrap() ^= u8::from(damaged_batch == Some(offset));
+        }
+        fs::write(golden.dir.join(LOG), bytes).unwrap();
+        let log = look(&golden).log;
+        assert!(log.damaged.is_some() && !log.is_replaced, "{log:?}");
     }
-    fs::write(golden.dir.join(LOG), bytes).unwrap();
-    let log = look(&golden).log;
-    assert!(log.damaged.is_some() && !log.is_replaced, "{log:?}");
 }
 
 #[test]

@@ -549,3 +549,17 @@ fn unreadable_files_are_kept_and_stop_no_recovery() {
         assert!(done.backups[0].join("__cluster_metadata-0").join(name).is_symlink(), "{name}");
     }
 }
+
+/// The leader is an old copy of one of its voters, and has never heard of it. With this log, the node would refuse that leader again.
+#[test]
+fn log_of_a_voter_that_the_quorum_does_not_list_is_set_aside() {
+    let [golden, ..] = three();
+    let mut found = look(&golden);
+    found.committed = Some(found.log_end());
+    let leader = found.log.voters.as_ref().and_then(|it| it.voters.last()).map(|it| it.key);
+    for is_known in [false, true] {
+        let node = Rejoining { id: NodeId(1), is_known, leader, leader_epoch: 100 };
+        let why = node.why_set_aside(&found, || Ok::<_, ()>(Relation::Incomparable)).unwrap();
+        assert_eq!(why.is_some(), !is_known, "{why:?}");
+    }
+}

@@ -14,10 +14,8 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 impl Raft {
     /// All records below are committed, and the log has held them since this replica last lost records.
     pub(crate) fn committed_floor(&self) -> Offset {
-        // The mark may lag, and a voter may learn of the next change before the high watermark.
-        let known = self.mark.held().max(self.history.committed_by_next_change());
-        let known = if mutated!(self, ForgetsCommittedOffset) { 0 } else { known };
-        self.high_watermark.unwrap_or(0).max(known)
+        let saved = if mutated!(self, ForgetsCommittedOffset) { 0 } else { self.mark.held() };
+        self.high_watermark.unwrap_or(0).max(saved)
     }
 
     /// All records below were committed at some time. The log may have lost some of them.

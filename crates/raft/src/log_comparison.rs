@@ -200,8 +200,8 @@ impl AsFollower<'_> {
         let at = self.leader_address(leader);
         let epoch = self.epoch;
         *self.refused_in_epoch_mut() = at.clone().map(|at| Refusal { at, epoch, directory: None });
-        // Any process can claim to lead and name its own address. Only a trusted node proves a recovery.
-        let is_known = at.is_some_and(|it| self.is_trusted(&it));
+        // Any process can claim to lead and name its own address. Only a node at a known address proves a recovery.
+        let is_known = at.is_some_and(|it| self.is_known_address(&it.host, it.port));
         let recovery = self.recovery_since_log_end();
         if recovery.is_some() && is_known {
             self.set_refused_recovery(cx, recovery);

@@ -47,7 +47,7 @@ impl AsFollower<'_> {
     /// The leader at this address lacks committed records.
     pub(crate) fn note_lost_by(&mut self, cx: &Cx, leader: NodeId, to: PeerAddress) {
         // Any process can claim to lead and name its own address.
-        if self.is_trusted(&to)
+        if self.is_known_or_named(&to)
             && self.mark.refused_epoch.is_none()
             && self.holds_committed_records()
         {

@@ -100,6 +100,8 @@ pub(crate) struct Peers {
     failures_by_node: BTreeMap<NodeId, u32>,
     /// Addresses where the last request got no response of any kind.
     silent: BTreeSet<PeerAddress>,
+    /// Those of them that were not called since a leader last served a fetch. A follower calls no other voter, so they may be back.
+    not_called_since: BTreeSet<PeerAddress>,
     /// The last logged failure of each peer and its time, so that retries do not log it again.
     logged_failures: BTreeMap<PeerAddress, (Time, String)>,
     /// When the current [`COMPLAIN_AGAIN`] ends, and how many lines were logged in it.
@@ -117,6 +119,7 @@ impl Peers {
             peers: BTreeMap::new(),
             failures_by_node: BTreeMap::new(),
             silent: BTreeSet::new(),
+            not_called_since: BTreeSet::new(),
             logged_failures: BTreeMap::new(),
             lines: (Time::ZERO, 0),
             retry_backoff,
@@ -134,6 +137,7 @@ impl Peers {
 
     /// Whether a request to this address got any response.
     pub fn note_response(&mut self, to: &PeerAddress, responded: bool) {
+        self.not_called_since.remove(to);
         if responded {
             self.silent.remove(to);
         } else {
@@ -148,6 +152,18 @@ impl Peers {
     /// Whether the last request to this address got no response.
     pub fn is_silent(&self, at: &PeerAddress) -> bool {
         self.silent.contains(at)
+    }
+
+    /// The same, and that was after the last fetch that a leader has served.
+    pub fn is_still_silent(&self, at: &PeerAddress) -> bool {
+        self.is_silent(at) && !self.not_called_since.contains(at)
+    }
+
+    /// A leader has served a fetch.
+    pub fn note_served_fetch(&mut self) {
+        if self.not_called_since != self.silent {
+            self.not_called_since.clone_from(&self.silent);
+        }
     }
 
     /// How many calls to that node have failed since [`Peers::forget_failures`]. A success does not count, so that the next

@@ -98,7 +98,7 @@ pub struct Raft {
     pub(crate) refused_in_epoch: Option<crate::lost_by_quorum::Refusal>,
     /// A refused leader that has not said yet which quorum it leads.
     pub(crate) refused_leader_to_ask: Option<crate::lost_by_quorum::RefusedLeader>,
-    /// The host and port of the last leader that a trusted controller has named (`trusted_responses.rs`).
+    /// The host and port of the last leader that was named at a known address (`trusted_responses.rs`).
     pub(crate) named_leader_at: Option<(String, i32)>,
     /// The leader that this observer refused last, its epoch, and when to try it again.
     pub(crate) refused_leader: Option<(NodeId, Epoch, Time)>,

@@ -139,7 +139,7 @@ impl Raft {
         })
     }
 
-    /// Whether the leader's quorum can descend from the one that this replica knows: the leader names this replica, or half of
+    /// Whether the leader's quorum can descend from the one that this replica knows: the leader names this replica, or most of
     /// the voters that it knows, as present or former voters. One known directory is not enough. An operator may have formatted
     /// it again with its old id.
     pub(crate) fn keeps_known_voters(&self, described: &PartitionData) -> bool {
@@ -157,8 +157,10 @@ impl Raft {
             .collect();
         // `quorate recover` gives up most voters on purpose.
         let was_recovered = told_recovery(described).is_some_and(|it| it > self.log.last_epoch());
-        let knows_enough =
-            !known.contains(me) || named.contains(&me.id) || named.len() * 2 >= known.len();
+        // Kafka's leaders name no former voters. For the others, one of two is not enough: an old copy from before the second knows that many.
+        let names_former = described.unknown_tags.iter().any(|(tag, _)| tag == VOTER_DIRECTORIES);
+        let needed = if names_former { known.majority() } else { known.len().div_ceil(2) };
+        let knows_enough = !known.contains(me) || named.contains(&me.id) || named.len() >= needed;
         was_recovered || knows_enough && !self.has_outgrown(described)
     }
 

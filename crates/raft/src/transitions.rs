@@ -504,7 +504,7 @@ impl Raft {
         let called = self.on_default_listener(endpoints);
         called.map_or_else(|| endpoints.iter().any(is_known), is_known)
             || mutated!(self, TrustsAnyKnownEndpoint) && endpoints.iter().any(is_known)
-            || self.discovery_addresses().iter().all(|at| self.peers.is_silent(at))
+            || self.discovery_addresses().iter().all(|at| self.peers.is_still_silent(at))
     }
 
     /// The one of a node's endpoints that this replica would call.

@@ -1,11 +1,12 @@
 //! What a replica believes of a response, beyond the epoch and the leader.
 //!
-//! Any process can send a request, so no request makes a replica save a refusal. But a replica calls only the addresses of its voters
-//! and of its configuration, and the leaders that are named there. Their responses count:
+//! Any process can send a request, so no request makes a replica save a refusal. The responses of its voters, and of the controllers in
+//! its configuration, do:
 //!
-//! - The leader that they name is trusted too. It may have become a voter while this replica was down.
 //! - A recovered node tells its recovery together with its epoch. A former voter that had only the epoch could elect a leader that looks
 //!   later than the recovery. It cannot always compare logs first: the leader may fail, or have this replica's id on a new machine.
+//! - They name the leader, which may have become a voter while this replica was down. If it lacks committed records, this replica saves
+//!   that (`lost_by_quorum.rs`). Such a leader never stops the elections: a voter that was cut off may have its address from a request.
 
 use crate::mutant::mutated;
 use crate::raft::{Cx, Raft};
@@ -54,8 +55,8 @@ impl Told<'_> {
 }
 
 impl Raft {
-    /// Whether the process at this address may make this replica save a refusal.
-    pub(crate) fn is_trusted(&self, at: &PeerAddress) -> bool {
+    /// Whether this is a known address, or that of a leader that was named at one.
+    pub(crate) fn is_known_or_named(&self, at: &PeerAddress) -> bool {
         let named = self.named_leader_at.as_ref();
         named.is_some_and(|(host, port)| (host, *port) == (&at.host, at.port.into()))
             || self.is_known_address(&at.host, at.port)
@@ -71,13 +72,17 @@ impl Raft {
         let told = Told::in_response(response)
             .filter(|it| it.error_code != ErrorCode::InvalidVoterKey.code())?;
         let known = self.named_leader_at.as_ref().map(|(host, port)| (host.as_str(), *port));
-        if let Some((host, port)) =
-            told.leader_at.filter(|it| Some(*it) != known && self.is_trusted(from))
+        if let Some((host, port)) = told
+            .leader_at
+            .filter(|it| Some(*it) != known && self.is_known_address(&from.host, from.port))
         {
             self.named_leader_at = Some((host.to_owned(), port));
         }
-        recovery_in(told.tags)
-            .filter(|it| *it <= told.epoch && self.was_left_out_of(*it) && self.is_trusted(from))
+        recovery_in(told.tags).filter(|it| {
+            *it <= told.epoch
+                && self.was_left_out_of(*it)
+                && self.is_known_address(&from.host, from.port)
+        })
     }
 
     /// Called after that response. A replica that has not taken the epoch may only have looked for another quorum.
@@ -107,7 +112,10 @@ impl Raft {
         request: RequestId,
         version: i16,
     ) {
-        if self.last_recovery() < RECOVERY_EPOCH_GAP || self.is_unused() {
+        // Without a record of that epoch, this replica has only heard of the recovery, and could not lead in place of the others.
+        if !(RECOVERY_EPOCH_GAP..=self.log.last_epoch()).contains(&self.last_recovery())
+            || self.is_unused()
+        {
             return;
         }
         for action in &mut cx.actions[first..] {

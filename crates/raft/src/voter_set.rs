@@ -196,12 +196,6 @@ impl VoterHistory {
         sets.max(levels)
     }
 
-    /// The records below this offset are committed, because a leader changes the voters only after it has committed the last change.
-    pub fn committed_by_next_change(&self) -> Offset {
-        let earlier = self.sets.keys().nth_back(1).copied().flatten();
-        earlier.map_or(0, |record| record + 1)
-    }
-
     pub fn put_voters(&mut self, offset: Option<Offset>, set: VoterSet) {
         self.sets.insert(offset, set);
     }

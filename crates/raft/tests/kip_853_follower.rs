@@ -28,7 +28,6 @@ struct Following {
 
 impl Following {
     fn start(setup: Setup) -> Following {
-        let knows_committed_voters = !setup.later_voters.is_empty();
         let (replica, _) = Setup { state: Some(epoch(4)), ..setup }.start();
         let mut following = Following {
             replica,
@@ -38,10 +37,7 @@ impl Following {
             own_hosts: Vec::new(),
         };
         let (_, actions) = following.replica.begin(2, 5);
-        let actions = match sent_describe(&actions).filter(|_| knows_committed_voters) {
-            Some(rpc) => following.replica.respond(rpc, described_with_known_voters(2, 5)),
-            None => following.replica.identify_leader(actions),
-        };
+        let actions = following.replica.identify_leader(actions);
         following.take(&actions);
         following
     }

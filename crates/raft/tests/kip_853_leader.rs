@@ -76,7 +76,7 @@ fn request_to_add_4(leader: &mut Replica) -> Vec<Action> {
 }
 
 /// These voters fetch twice from these offsets, which shows that they work.
-fn show_life(leader: &mut Replica, voters: &[(NodeId, i64)]) -> Vec<Action> {
+pub fn show_life(leader: &mut Replica, voters: &[(NodeId, i64)]) -> Vec<Action> {
     let twice = voters.iter().chain(voters);
     twice.flat_map(|(id, offset)| leader.fetched(*id, *offset)).collect()
 }

@@ -18,7 +18,7 @@ fn new_quorum_with_a_known_directory_id_replaces_nothing() {
 #[test]
 fn removed_voter_recognises_its_quorum_by_former_voters() {
     assert!(takes_snapshot_of_three(&[key(1), key(2), key(3)]));
-    assert!(takes_snapshot_of_three(&[key(2), key(3)]), "half of those that it knows are enough");
+    assert!(takes_snapshot_of_three(&[key(2), key(3)]), "most of those that it knows are enough");
 }
 
 /// Voters 1 and 2 were removed and added again. Node 3 runs on a copy from the time in between, and its log has become the longer one.
@@ -40,6 +40,18 @@ fn new_voter_takes_no_snapshot_from_an_old_copy() {
     };
     assert!(!takes_snapshot_as(added(), &[key(3)], Some(1)));
     assert!(takes_snapshot_as(added(), &[key(3)], Some(11)), "node 2 was removed later");
+}
+
+/// Node 3 runs on a copy from before it added node 1, and has added others since.
+#[test]
+fn second_voter_takes_no_snapshot_from_a_leader_that_never_knew_it() {
+    let two = || Setup {
+        voters: vec![NodeId(1), NodeId(3)],
+        committed: Some(at(10, 4)),
+        ..Setup::default()
+    };
+    assert!(!takes_snapshot_as(two(), &[key(3), key(4)], None));
+    assert!(takes_snapshot_as(two(), &[key(1), key(3), key(4)], None));
 }
 
 fn takes_snapshot_of_three(known: &[ReplicaKey]) -> bool {

@@ -3,7 +3,7 @@
 
 use crate::replica::*;
 use quorate_protocol::own_tags;
-use quorate_raft::{LogSummary, VoterSet};
+use quorate_raft::LogSummary;
 
 /// Node 1 leads alone. The others are configured, and not up yet.
 fn alone(configured: &[i32]) -> Replica {
@@ -275,32 +275,5 @@ fn only_voter_does_not_stop_for_old_copies_of_removed_ones() {
         let actions = one.respond(rpc, PeerResponse::DescribeQuorum(other));
         assert_eq!(stops(&actions), gives_way);
         assert!(format!("{actions:?}").contains("may be the last copy"), "{actions:?}");
-    }
-}
-
-/// Node 2 was alone up to offset 5. Then it added node 3 and this node, which lost its power before it saved a later commit.
-#[test]
-fn second_change_of_the_voters_shows_that_the_first_is_committed() {
-    use quorate_protocol::messages::fetch_response::EpochEndOffset;
-    let set = |ids: &[i32]| VoterSet::new(ids.iter().copied().map(voter));
-    let both = vec![(Some(7), set(&[2, 3])), (Some(9), set(&[1, 2, 3]))];
-    // A leader can lose its last change in a crash.
-    for (later_voters, is_refused) in [(vec![(Some(9), set(&[1, 2]))], false), (both, true)] {
-        let (mut one, _) = Setup {
-            dynamic: true,
-            voters: vec![NodeId(2)],
-            later_voters,
-            state: Some(epoch(4)),
-            committed: Some(at(5, 2)),
-            last_batches: vec![id_of(&last_batch())],
-            ..Setup::default()
-        }
-        .start();
-        let actions = one.ask(1, PeerRequest::BeginQuorumEpoch(begin_request(2, 6)));
-        let (rpc, _) = sent_fetch(&actions).expect("it compares the logs");
-        let mut response = from(NodeId(2), 6);
-        response.diverging_epoch = EpochEndOffset { epoch: 2, end_offset: 7, ..Default::default() };
-        let said = warnings(&one.respond_to_fetch(rpc, response));
-        assert_eq!(said.contains("records up to 8 are committed here"), is_refused, "{said}");
     }
 }

@@ -64,10 +64,15 @@ fn only_voter_is_not_left_behind_by_another_quorum() {
 #[test]
 fn only_a_used_log_tells_its_recovery() {
     for unused in [None, Some(UnusedLog::Recovered { from_epoch: 2 })] {
+        let log = LogSummary {
+            start: 0,
+            end: at(10, RECOVERY),
+            epoch_starts: vec![(2, 0), (RECOVERY, 7)],
+        };
         let state = Some(ElectionState { unused, ..epoch(RECOVERY) });
         let setup =
             Setup { state, last_recovery: Some(RECOVERY), dynamic: true, ..Setup::default() };
-        let (mut one, _) = Setup { voters: vec![NodeId(1)], ..setup }.start();
+        let (mut one, _) = Setup { voters: vec![NodeId(1)], log, ..setup }.start();
         for (version, has_tags, request) in [
             (0, true, PeerRequest::Vote(vote(2, 5).request())),
             (0, false, PeerRequest::BeginQuorumEpoch(begin_request(2, 4))),
@@ -140,4 +145,69 @@ fn refusal_is_saved_and_heeded_under_kafkas_static_leader() {
         describe(&mut one, actions, described(2, 6, None));
         assert_eq!(one.raft.leader().is_some(), refused_epoch.is_none());
     }
+}
+
+/// This voter was elected twice with a wrong listener, and wrote it into the voter set each time. Nobody could fetch.
+#[test]
+fn two_uncommitted_voter_records_are_given_up() {
+    let set = || quorate_raft::VoterSet::new([1, 2, 3].map(voter));
+    let (mut one, _) = Setup {
+        dynamic: true,
+        later_voters: vec![(Some(7), set()), (Some(9), set())],
+        state: Some(epoch(4)),
+        committed: Some(at(5, 2)),
+        last_batches: vec![id_of(&last_batch())],
+        ..Setup::default()
+    }
+    .start();
+    let (rpc, _) = one.follow(2, 6);
+    let diverging_epoch = EpochEndOffset { epoch: 2, end_offset: 7, ..Default::default() };
+    let actions = one.respond_to_fetch(rpc, PartitionData { diverging_epoch, ..lacking(2) });
+    assert_eq!((warnings(&actions), one.raft.leader()), (String::new(), Some((NodeId(2), 6))));
+}
+
+/// The voter that has named this leader was cut off, and may have its address from a request.
+#[test]
+fn named_leader_does_not_stop_the_elections() {
+    let (mut one, rpc) = returning(0);
+    let actions = one.respond(rpc, leader_named(NodeId(4), RECOVERY));
+    let PeerResponse::DescribeQuorum(mut response) = described_with_known_voters(4, RECOVERY)
+    else {
+        panic!()
+    };
+    let told = RECOVERY.to_be_bytes().to_vec().into();
+    response.topics[0].partitions[0].unknown_tags.insert(LAST_RECOVERY, told);
+    let actions = describe(&mut one, actions, PeerResponse::DescribeQuorum(response));
+    let (rpc, _) = sent_fetch(&actions).expect("it compares");
+    let current_leader = leader_is(4, RECOVERY);
+    let mut response = fetch_answer(PartitionData { current_leader, ..lacking(4) });
+    response.unknown_tags.insert(LAST_RECOVERY, RECOVERY.to_be_bytes().to_vec().into());
+    one.respond(rpc, PeerResponse::Fetch(response));
+    assert_eq!((one.raft.leader(), one.saved_mark.refused_recovery), (None, None));
+}
+
+/// Node 3 was down at the last election. It may have been back for days.
+#[test]
+fn old_failure_of_a_voter_lets_no_request_name_an_address() {
+    let (mut one, mut actions) = Setup {
+        state: Some(epoch(4)),
+        last_batches: vec![id_of(&last_batch())],
+        ..Setup::default()
+    }
+    .start();
+    let to_three = loop {
+        match calls(&actions).into_iter().find(|(_, host)| host == "n3") {
+            Some((rpc, _)) => break rpc,
+            None => actions = one.timeout(),
+        }
+    };
+    one.step(Event::Response { rpc: to_three, result: Err(RpcFailure::Refused) });
+    let (rpc, _) = one.follow(2, 5);
+    let records = [last_batch(), batch(10, 5, 1, b"next")].concat().into();
+    let mut actions = one.respond_to_fetch(rpc, showing(2, 5, records));
+    actions.extend(one.synced());
+    let (rpc, _) = calls(&actions).pop().expect("it calls its leader again");
+    one.step(Event::Response { rpc, result: Err(RpcFailure::Disconnected) });
+    let actions = one.ask(1, begin_at(2, 6, "evil"));
+    assert!(calls(&actions).iter().all(|(_, host)| host != "evil"), "{actions:?}");
 }

@@ -126,3 +126,19 @@ fn late_vote_request_claims_no_unsynced_records() {
     let (_, actions) = replica.vote(vote(2, 5));
     assert!(claims(&actions).is_none_or(|end| end <= 10), "{:?}: {actions:?}", replica.raft.role());
 }
+
+/// Only voter 2 has the last record, and the leader's disk is slow. Its sync allows the removal of voter 2.
+#[test]
+fn sync_commits_nothing_with_the_voter_that_it_removes() {
+    use crate::kip_853_leader::{committed, show_life};
+    let mut leader = committed(&[1, 2, 3].map(NodeId));
+    let end = leader.raft.log_end().offset;
+    leader.append(1);
+    show_life(&mut leader, &[(NodeId(2), end + 1), (NodeId(3), end + 1)]);
+    leader.append(1);
+    leader.ask(0, PeerRequest::RemoveRaftVoter(remove_request(2)));
+    show_life(&mut leader, &[(NodeId(2), end + 2), (NodeId(3), end + 1)]);
+    assert_eq!(leader.raft.voters().len(), 3);
+    leader.synced();
+    assert_eq!((leader.raft.voters().len(), leader.raft.high_watermark()), (2, Some(end + 1)));
+}
