@@ -388,6 +388,17 @@ fn replacement_names_the_topics_that_only_the_old_log_has() {
     refusal.assert_err(3, "1 topic(s) only in the quorum: payments");
     assert!(node.dir().join("__cluster_metadata-0").is_dir());
     replace(&["--dry-run", "--accept-loss"]).assert_out(0, "make controller 2 a voter");
+    // The quorum may have been restored from an older backup, with a new cluster id.
+    let meta = node.dir().join("meta.properties");
+    std::fs::write(&meta, std::fs::read_to_string(&meta).unwrap().replace("cluster-A", "old"))
+        .unwrap();
+    let ask = || replace(&["--dry-run", "--cluster-id", "cluster-A"]);
+    let registered = leader.observer(2);
+    support::wait_for("controller 2 is registered", || {
+        (!ask().err.contains("was never a controller")).then_some(())
+    });
+    registered.stop();
+    ask().assert_err(3, "only here: orders");
 }
 
 /// The leader still remembers the last fetch of the stopped process.

@@ -164,7 +164,7 @@ fn config_key(resource: &ConfigResource) -> String {
 }
 
 /// Such as `user=alice`.
-pub(crate) fn quota_key(entity: &QuotaEntity) -> String {
+pub fn quota_key(entity: &QuotaEntity) -> String {
     let parts = entity.parts().iter();
     quota_entity(parts.map(|(kind, name)| (kind.as_str(), name.as_ref().map(Str::as_str))))
 }

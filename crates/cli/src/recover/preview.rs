@@ -135,7 +135,7 @@ fn write_kept(out: &mut String, plan: &Plan) -> std::fmt::Result {
         let dir = it.directory.display();
         writeln!(
             out,
-            "  a note in {dir}, so that this node no longer leads or elects an old voter"
+            "  a note in {dir}, so that this node no longer leads or elects an old voter (Kafka ignores it)"
         )?;
     }
     if plan.source != plan.target {

@@ -3,12 +3,15 @@
 //! A controller that refuses its leader, or gives way to another quorum, advises this command. It cannot always know which side is
 //! right. So the command shows what only this log has, and the operator decides.
 
-use super::directory::{Directories, refused};
+use super::directory::{Directories, of_other_cluster, refused};
 use crate::failure::Failure;
 use crate::quorum::leader::ANSWER_MS;
+use quorate_base::RESTORE_EPOCH_MARGIN;
 use quorate_client::{LiveImage, LiveOptions, Quorum};
 use quorate_inspect::{LogState, NotCompared, Relation, compare_with_quorum};
-use quorate_metadata::{Image, QuotaEntity};
+use quorate_metadata::Image;
+use quorate_ops::ObservedQuorum;
+use quorate_ops::changes::quota_key;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
@@ -20,7 +23,11 @@ const DECIDE: &str = "If the quorum is right, add --accept-loss: the log is then
      \"Old copies of disks were put back\" in docs/guide/recover.md";
 
 /// Refuses if the directory's log may have changes of users or administrators that the quorum lacks.
-pub(super) fn check_nothing_is_lost(local: &Directories, quorum: &Quorum) -> Result<(), Failure> {
+pub(super) fn check_nothing_is_lost(
+    local: &Directories,
+    quorum: &Quorum,
+    view: &ObservedQuorum,
+) -> Result<(), Failure> {
     let Some(found) = &local.log else { return Ok(()) };
     let dir = local.metadata.display();
     let has_refused = found.refused_epoch.or(found.refused_recovery).is_some();
@@ -43,11 +50,17 @@ pub(super) fn check_nothing_is_lost(local: &Directories, quorum: &Quorum) -> Res
         ),
         ..failure
     };
-    let has_other_commits = match compare_with(quorum, &found.log).map_err(unchecked)? {
+    let relation = match of_other_cluster(&local.metadata, &view.cluster_id) {
+        true => Relation::Different(found.log_end()),
+        false => compare_with(quorum, &found.log).map_err(unchecked)?,
+    };
+    let was_recovered =
+        view.leader_epoch.abs_diff(found.log_end().epoch) >= RESTORE_EPOCH_MARGIN.unsigned_abs();
+    let has_other_commits = match relation {
         Relation::Copies => return Ok(()),
         Relation::Different(_) => true,
         Relation::Diverged(at) => at < found.committed_end() || has_refused,
-        Relation::Incomparable => has_refused,
+        Relation::Incomparable => has_refused || was_recovered,
     };
     let live = live_image(quorum).map_err(unchecked)?;
     let mut lines = only_in(own, live.image());
@@ -95,13 +108,6 @@ fn other_differences(own: &Image, other: &Image) -> Vec<String> {
     let topics = diff.topics().filter(|it| it.old.is_none()).filter_map(|it| it.new);
     let users = diff.scram().filter(|it| it.new.is_some());
     let acls = other.acls.iter().filter(|it| !own.acls.contains_equal(it));
-    let entity = |it: &QuotaEntity| {
-        let parts = it
-            .parts()
-            .iter()
-            .map(|(kind, name)| format!("{kind}={}", name.as_deref().unwrap_or("<default>")));
-        Vec::from_iter(parts).join("/")
-    };
     lines([
         ("topic(s) only in the quorum", topics.map(|it| it.name.to_string()).collect()),
         (
@@ -113,7 +119,7 @@ fn other_differences(own: &Image, other: &Image) -> Vec<String> {
             acls.map(|it| it.principal.to_string()).collect(),
         ),
         ("resource(s) with other settings", diff.configs().map(|it| it.key.to_string()).collect()),
-        ("client(s) with other quotas", diff.client_quotas().map(|it| entity(it.key)).collect()),
+        ("client(s) with other quotas", diff.client_quotas().map(|it| quota_key(it.key)).collect()),
     ])
 }
 

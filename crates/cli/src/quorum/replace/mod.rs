@@ -94,9 +94,8 @@ pub fn replace(args: &Parsed) -> Result<(), Failure> {
                 )));
             }
             outln!("{} {why}.", local.metadata.display());
-            // The operator has confirmed a directory of another cluster with --cluster-id.
-            if !args.has("accept-loss") && !of_other_cluster(&local.metadata, &view.cluster_id) {
-                check_nothing_is_lost(&local, &quorum)?;
+            if !args.has("accept-loss") {
+                check_nothing_is_lost(&local, &quorum, &view)?;
             }
         }
     }
