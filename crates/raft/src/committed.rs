@@ -75,6 +75,7 @@ impl Raft {
         };
         self.mark.end = end;
         self.mark.held = held;
+        self.mark.refused_recovery.take_if(|recovery| *recovery <= epoch);
         self.mark.acknowledged = self.acknowledged_by_voters();
         self.mark.voters = self.known_voter_keys();
         self.save_committed_at = cx.now.time + SAVE_INTERVAL;

@@ -33,7 +33,7 @@ impl fmt::Display for ElectionReason {
             }
             ElectionReason::FetchOverdue(leader, time) => write!(
                 f,
-                "leader {leader} has not responded to a fetch for {} ms, although it is connected: its machine may be overloaded, \
+                "leader {leader} has not responded to a fetch for {} ms: its machine may be overloaded or out of reach, \
                  or its process suspended",
                 time.as_millis()
             ),

@@ -127,7 +127,9 @@ impl Raft {
             several_until(other).zip(self.mark.alone_since).is_some_and(|(until, since)| {
                 until.offset < since.offset && until.epoch <= since.epoch
             });
-        other.leader_epoch == 0 || is_outdated || self.has_replaced_voters_of(other)
+        // A former voter may have learned the epoch of the recovery. Its committed records still show where it belongs.
+        let is_left_out = several_until(other).is_some_and(|it| self.was_recovered_since(it.epoch));
+        other.leader_epoch == 0 || is_outdated || is_left_out || self.has_replaced_voters_of(other)
     }
 
     /// Whether a controller has voters that this replica once had too, and has seen no change since this replica is alone. Then it

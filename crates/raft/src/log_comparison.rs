@@ -98,7 +98,7 @@ impl Raft {
 
     /// Whether the quorum was recovered without this replica: it has refused the log of a recovered leader. It must
     /// neither lead nor vote for another replica that was left behind: together they could be a majority of the old
-    /// voters and undo the recovery. This ends when it follows a leader again, or when `quorate recover` raises the
+    /// voters and undo the recovery. This ends when it has a record of the recovered log, or when `quorate recover` raises the
     /// epoch of this log as well.
     pub(crate) fn is_left_behind_by_recovery(&self) -> bool {
         let last = self.log.last_epoch();
@@ -199,13 +199,17 @@ impl AsFollower<'_> {
         self.refused_logs_mut().insert(leader, until);
         let at = self.leader_address(leader);
         let epoch = self.epoch;
-        *self.refused_in_epoch_mut() = at.clone().map(|at| Refusal { at, epoch, directory: None });
-        // Any process can claim to lead and name its own address. Only a node at a known address proves a recovery.
-        let is_known = at.is_some_and(|it| self.is_known_address(&it.host, it.port));
+        *self.refused_in_epoch_mut() = at.map(|at| Refusal { at, epoch, directory: None });
+        let is_known = self.may_prove_recovery(leader);
         let recovery = self.recovery_since_log_end();
         if recovery.is_some() && is_known {
             self.set_refused_recovery(cx, recovery);
         }
+    }
+
+    /// Any process can claim to lead and name its own address. Only a node at a known address proves a recovery.
+    fn may_prove_recovery(&self, leader: NodeId) -> bool {
+        self.leader_address(leader).is_some_and(|it| self.is_known_address(&it.host, it.port))
     }
 
     /// Saved at once: after a power cut, the voters that the recovery left behind may start first.
@@ -231,8 +235,10 @@ impl AsFollower<'_> {
         let Some(state) = self.state_mut() else { return };
         let agreed = std::mem::replace(&mut state.leader_log, LeaderLog::Same);
         *self.compared_mut() = Some((state.leader, self.epoch));
+        // First, because it is saved before the last recovery, which would hide the difference.
+        let awaited = self.recovery_to_fetch();
+        self.set_refused_recovery(cx, awaited);
         self.keep_last_recovery(cx);
-        self.set_refused_recovery(cx, None);
         self.nothing_is_lost(cx);
         // A follower does not learn who uses its leader's log.
         *self.unused_mut() = None;
@@ -242,6 +248,20 @@ impl AsFollower<'_> {
         {
             self.truncate(cx, until);
         }
+    }
+
+    /// The recovery that the accepted leader's log has, and this one lacks. Until its record is here, this replica and other former
+    /// voters would still be a majority by their own logs, in the epoch of the recovery.
+    fn recovery_to_fetch(&self) -> Option<Epoch> {
+        let is_known = self.known_leader().is_some_and(|it| self.may_prove_recovery(it));
+        let is_named = is_known && self.has_leader_named_recovery() && self.is_voter();
+        let named =
+            self.recovery_since_log_end().filter(|_| is_named && self.has_records_to_lose());
+        let saved = self.mark.refused_recovery.filter(|it| *it <= self.epoch);
+        named.or(saved).filter(|it| {
+            it.saturating_sub(self.log.last_epoch()) >= RECOVERY_EPOCH_GAP
+                && !mutated!(self, ForgetsRecoveryEarly)
+        })
     }
 
     /// A snapshot that ends in a later epoch than this log, but not after its committed records, holds other records. The leader's
@@ -488,9 +508,7 @@ impl AsFollower<'_> {
         // A voter that was restored alone looks like the one whose disk was lost, because their ids are the same.
         let end = OffsetAndEpoch { offset: leader_end.unwrap_or(0), epoch };
         let was_recovered = match match_quorum {
-            QuorumMatch::Same if !(is_offered && self.holds_committed_records()) => {
-                self.was_restored_since(end)
-            }
+            QuorumMatch::Same if !self.holds_committed_records() => self.was_restored_since(end),
             _ => self.was_recovered_without_this(end),
         };
         if !may_give_up && was_recovered {

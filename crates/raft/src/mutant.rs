@@ -110,6 +110,10 @@ pub enum Mutant {
     LeaksRecoveredEpoch,
     /// A former voter takes the epoch of a recovery, and saves that recovery only once it has compared the logs.
     IgnoresToldRecovery,
+    /// Former voters keep their quorum if the recovered node has a new disk.
+    OverlooksRecoveredDisk,
+    /// A former voter may be elected again once it has accepted the recovered leader, before it has any of its records.
+    ForgetsRecoveryEarly,
     /// Voters that were recovered together elect a leader without a look for the earlier voters.
     SeveralRecoveredAskNobody,
     /// A broker learns an epoch that only one voter has.

@@ -22,6 +22,7 @@ impl Raft {
         self.peers.note_response(&call.to, responded);
         self.note_last_response(&call, &result);
         let recovery = result.as_ref().ok().and_then(|it| self.note_trusted_response(&call.to, it));
+        let has_hint = result.as_ref().is_ok_and(|it| self.hints_at_recovery(&call.to, it));
         if result.as_ref().is_err_and(|it| *it != RpcFailure::UnsupportedVersion) {
             self.as_follower().was_out_of_reach(call.to.node);
         }
@@ -42,6 +43,7 @@ impl Raft {
             Purpose::RequestVoters => self.as_follower().handle_voters_response(cx, &call, result),
             Purpose::FindOtherLeader => self.other_leader_found(cx, &call, result),
             Purpose::DescribeOtherLeader => self.other_leader_described(cx, &call, result),
+            Purpose::FindRecovery => self.recovery_found(cx, &call.to, recovery),
             Purpose::UpdateVoter => {
                 self.as_follower().handle_update_voter_response(cx, &call, result)
             }
@@ -63,6 +65,8 @@ impl Raft {
         }
         if let Some(recovery) = recovery {
             self.save_told_recovery(cx, recovery);
+        } else if has_hint {
+            self.ask_for_recovery(cx, call.to);
         }
     }
 

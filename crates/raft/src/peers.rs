@@ -26,6 +26,8 @@ pub(crate) enum Purpose {
     /// The only voter of a quorum looks for another quorum of the same cluster (`lone_voter.rs`).
     FindOtherLeader,
     DescribeOtherLeader,
+    /// Whether the other disk at a voter's address has a recovered quorum (`trusted_responses.rs`).
+    FindRecovery,
     UpdateVoter,
     /// Auto-join: this observer asks to become a voter, or asks the leader to remove its former directory.
     JoinAdd,
@@ -52,7 +54,10 @@ impl Purpose {
             Purpose::PreVote | Purpose::Vote | Purpose::ProbeVote => "Vote",
             Purpose::BeginQuorumEpoch => "BeginQuorumEpoch",
             Purpose::EndQuorumEpoch => "EndQuorumEpoch",
-            Purpose::Fetch | Purpose::ProbeFetch | Purpose::FindOtherLeader => "Fetch",
+            Purpose::Fetch
+            | Purpose::ProbeFetch
+            | Purpose::FindOtherLeader
+            | Purpose::FindRecovery => "Fetch",
             Purpose::DescribeLeader
             | Purpose::DescribeRefused
             | Purpose::RequestVoters

@@ -25,7 +25,7 @@ use quorate_protocol::own_tags::LAST_RECOVERY;
 
 impl Raft {
     /// This log was not recovered in any epoch after this one.
-    pub(crate) fn last_recovery(&self) -> Epoch {
+    pub fn last_recovery(&self) -> Epoch {
         self.mark.last_recovery.unwrap_or(0)
     }
 
@@ -108,6 +108,11 @@ impl AsFollower<'_> {
     /// This log continues with the leader's. What holds for both logs holds for the result. It is saved before the first
     /// record of the leader's log.
     pub(crate) fn keep_last_recovery(&mut self, cx: &mut Cx) {
+        if self.epoch < self.last_recovery() && self.last_recovery() > self.log.last_epoch() {
+            // A recovery has compared this log, but it goes on with the earlier quorum. So that comparison no longer holds.
+            self.mark_mut().last_recovery = Some(self.log.last_epoch());
+            cx.push(Action::SaveCommitted(self.mark.clone()));
+        }
         if let RoleState::Follower(state) = &self.role
             && let Some(told) = state.last_recovery.filter(|it| *it > self.last_recovery())
         {

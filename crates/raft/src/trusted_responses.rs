@@ -5,15 +5,18 @@
 //!
 //! - A recovered node tells its recovery together with its epoch. A former voter that had only the epoch could elect a leader that looks
 //!   later than the recovery. It cannot always compare logs first: the leader may fail, or have this replica's id on a new machine.
+//!   If that node has a new disk, it refuses calls for the former voter and hides its epoch. The caller then asks it anonymously.
 //! - They name the leader, which may have become a voter while this replica was down. If it lacks committed records, this replica saves
 //!   that (`lost_by_quorum.rs`). Such a leader never stops the elections: a voter that was cut off may have its address from a request.
 
 use crate::mutant::mutated;
+use crate::peers::Purpose;
 use crate::raft::{Cx, Raft};
 use crate::recovered_quorum::recovery_in;
 use crate::{Action, PeerAddress, PeerResponse, RequestId};
 use quorate_base::{Epoch, RECOVERY_EPOCH_GAP};
 use quorate_protocol::{AnyResponse, ErrorCode, UnknownTags};
+use std::time::Duration;
 
 /// The parts that the responses to Vote, BeginQuorumEpoch, EndQuorumEpoch and Fetch share.
 struct Told<'a> {
@@ -78,17 +81,40 @@ impl Raft {
         {
             self.named_leader_at = Some((host.to_owned(), port));
         }
-        recovery_in(told.tags).filter(|it| {
-            *it <= told.epoch
-                && self.was_left_out_of(*it)
-                && self.is_known_address(&from.host, from.port)
-        })
+        self.recovery_told_by(from, &told).filter(|it| *it <= told.epoch)
+    }
+
+    /// The recovery in a response, if the address is trusted and this voter was left out.
+    fn recovery_told_by(&self, from: &PeerAddress, told: &Told<'_>) -> Option<Epoch> {
+        recovery_in(told.tags)
+            .filter(|it| self.was_left_out_of(*it) && self.is_known_address(&from.host, from.port))
+    }
+
+    /// Whether another disk has a voter's address, and names a recovery that has left this voter out.
+    pub(crate) fn hints_at_recovery(&self, from: &PeerAddress, response: &PeerResponse) -> bool {
+        let is_other_disk = |it: &Told<'_>| it.error_code == ErrorCode::InvalidVoterKey.code();
+        let told = Told::in_response(response).filter(is_other_disk);
+        told.is_some_and(|it| self.recovery_told_by(from, &it).is_some())
+            && !mutated!(self, OverlooksRecoveredDisk)
+    }
+
+    /// Asks as a voter without a leader does. A leader and its followers would never ask, so both quorums would go on.
+    pub(crate) fn ask_for_recovery(&mut self, cx: &mut Cx, at: PeerAddress) {
+        let request = self.fetch_request(Duration::ZERO, false);
+        self.send(cx, at, Purpose::FindRecovery, request);
+    }
+
+    /// Handles the outcome of that request. Until the recovered quorum has a leader, it tells no epoch.
+    pub(crate) fn recovery_found(&mut self, cx: &mut Cx, at: &PeerAddress, told: Option<Epoch>) {
+        if !told.is_some_and(|epoch| self.maybe_transition(cx, epoch, None, Vec::new())) {
+            self.peers.failed(at, cx.now.time);
+        }
     }
 
     /// Called after that response. A replica that has not taken the epoch may only have looked for another quorum.
     pub(crate) fn save_told_recovery(&mut self, cx: &mut Cx, recovery: Epoch) {
         if self.epoch >= recovery && !mutated!(self, IgnoresToldRecovery) {
-            // This ends when the replica has compared its log with that of a leader, and follows it.
+            // This ends when the replica has compared the logs, and has fetched a record of the recovered one.
             self.mark.refused_recovery = Some(recovery);
             cx.push(Action::SaveCommitted(self.mark.clone()));
         }

@@ -211,6 +211,29 @@ fn empty_or_removed_voter_does_not_depose_the_only_one() {
     }
 }
 
+/// The recovered voter has restarted, and no longer knows the former voters. They have learned its epoch, but none of its records.
+#[test]
+fn former_voters_in_the_recovered_epoch_are_no_later_members() {
+    let recovered = quorate_base::RECOVERY_EPOCH_MARGIN;
+    for (committed, leads) in [(at(500, 2), true), (at(500, recovered), false)] {
+        let (mut one, actions) = Setup {
+            dynamic: true,
+            voters: vec![NodeId(1)],
+            bootstrap_servers: vec![("n2".to_owned(), 9093)],
+            state: Some(epoch(recovered)),
+            last_recovery: Some(recovered),
+            ..Setup::default()
+        }
+        .start();
+        one.ignores_describe = true;
+        one.vote(Ask { directory: directory(NodeId(1)), ..pre_vote(2, recovered) });
+        let (rpc, _) = sent_fetch(&actions).expect("it asks who leads");
+        let actions = one.respond(rpc, leader_named(NodeId(-1), recovered));
+        one.respond(calls(&actions)[0].0, without_leader(recovered, Some(committed)));
+        assert_eq!(one.raft.is_leader(), leads, "{committed}");
+    }
+}
+
 /// The only voter has moved between nodes 1 and 2. Node 1 is alone since offset 2, and has committed up to 10.
 #[test]
 fn earlier_only_voter_gives_way_to_the_later_one() {

@@ -96,6 +96,62 @@ fn recovered_quorum_does_not_replace_committed_records() {
     }
 }
 
+/// It has just caught up by a snapshot, or its segments were deleted. So it asks who leads before it is offered a snapshot.
+#[test]
+fn voter_with_only_a_snapshot_does_not_follow_a_recovered_quorum() {
+    for (told, follows) in [(LATER - 1, false), (0, true)] {
+        let (mut one, _) = Setup {
+            dynamic: true,
+            state: Some(epoch(4)),
+            committed: Some(at(10, 4)),
+            log: quorate_raft::LogSummary { start: 10, end: at(10, 4), epoch_starts: Vec::new() },
+            snapshots: vec![at(10, 4)],
+            last_recovery: Some(0),
+            ..Setup::default()
+        }
+        .start();
+        one.ignores_describe = true;
+        let actions = one.ask(1, PeerRequest::BeginQuorumEpoch(begin_request(2, LATER)));
+        let actions = describe_by_leader(&mut one, &actions, Some(told));
+        assert_eq!(one.raft.leader().is_some(), follows, "{actions:?}");
+    }
+}
+
+/// `recover` has compared this log and removed its voter. Then the other voters turn up, and it commits more records with them.
+#[test]
+fn comparison_of_a_recovery_ends_with_the_earlier_quorum() {
+    let mut one = restarted(Some(LATER - 1));
+    let (rpc, _) = one.follow(2, 5);
+    one.respond_to_fetch(rpc, showing(2, 5, last_batch()));
+    assert_eq!(one.saved_mark.last_recovery, Some(4));
+    assert!(!downloads(&follow_with_snapshot(&mut one, Some(LATER - 1))));
+}
+
+/// The logs agree, and then the recovered leader is out of reach. By their own logs, the former voters are still a majority.
+#[test]
+fn former_voter_stays_out_of_elections_until_it_has_the_recovered_log() {
+    let accepting = |told| {
+        let mut one = restarted(Some(0));
+        let actions = one.ask(1, PeerRequest::BeginQuorumEpoch(begin_request(2, LATER)));
+        let actions = describe_by_leader(&mut one, &actions, Some(told));
+        let (rpc, _) = sent_fetch(&actions).expect("it compares the logs");
+        let actions = one.respond_to_fetch(rpc, showing(2, LATER, last_batch()));
+        (one, sent_fetch(&actions).expect("it follows").0)
+    };
+    for (told, votes) in [(LATER - 1, false), (0, true)] {
+        let (mut one, _) = accepting(told);
+        assert_eq!(one.saved_mark.refused_recovery, (!votes).then_some(told));
+        let ask = Ask { log: at(10, 4), ..vote(3, LATER + 1) };
+        assert_eq!(one.vote(ask).0.vote_granted, votes);
+    }
+    let (mut one, rpc) = accepting(LATER - 1);
+    let records = showing(2, LATER, batch(10, LATER, 1, b"new"));
+    one.respond_to_fetch(rpc, PartitionData { high_watermark: 11, ..records });
+    one.ms += 1000;
+    one.synced();
+    assert_eq!((one.saved_mark.end, one.saved_mark.refused_recovery), (at(11, LATER), None));
+}
+
 /// The other voters have old disks. They have elected each other, and have written more than this node has.
 #[test]
 fn snapshot_of_an_earlier_epoch_does_not_replace_committed_records() {

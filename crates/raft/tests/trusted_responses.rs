@@ -46,6 +46,41 @@ fn former_voter_saves_the_recovery_with_its_epoch() {
     }
 }
 
+/// Voter 3 was restored on a new disk. It refuses the calls of this leader, and hides its epoch in those responses.
+#[test]
+fn leader_asks_the_new_disk_that_names_a_recovery() {
+    // The second one has no leader yet. The third one names no recovery.
+    for (told_epoch, has_tag, gives_up) in
+        [(RECOVERY, true, true), (0, true, false), (0, false, false)]
+    {
+        let (mut one, _) = returning(0);
+        one.lead();
+        let mut tags = quorate_protocol::UnknownTags::default();
+        if has_tag {
+            tags.insert(LAST_RECOVERY, RECOVERY.to_be_bytes().to_vec().into());
+        }
+        let (rpc, _) = one.told.remove(&NodeId(3)).expect("it calls the voters");
+        let PeerResponse::BeginQuorumEpoch(mut refusal) = begin_acknowledged(-1, one.raft.epoch())
+        else {
+            panic!()
+        };
+        refusal.topics[0].partitions[0].error_code = ErrorCode::InvalidVoterKey.code();
+        refusal.unknown_tags = tags.clone();
+        let asked = sent_fetch(&one.respond(rpc, PeerResponse::BeginQuorumEpoch(refusal)));
+        assert_eq!(asked.is_some(), has_tag);
+        if let Some((rpc, _)) = asked {
+            let PeerResponse::Fetch(mut response) = leader_named(NodeId(3), told_epoch) else {
+                panic!()
+            };
+            response.unknown_tags = tags;
+            one.respond(rpc, PeerResponse::Fetch(response));
+            assert!(!one.told.contains_key(&NodeId(3)), "it calls again without a pause");
+        }
+        assert_eq!(one.raft.is_leader(), !gives_up);
+        assert_eq!(one.saved_mark.refused_recovery, gives_up.then_some(RECOVERY));
+    }
+}
+
 /// A copy of the cluster runs at an address in its configuration.
 #[test]
 fn only_voter_is_not_left_behind_by_another_quorum() {

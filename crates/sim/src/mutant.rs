@@ -93,6 +93,8 @@ const IN_RAFT: &[Search<quorate_raft::Mutant>] = {
         (OverlooksFirstUse, 0..100, Some(StartsFormerVoters)),
         (LeaksRecoveredEpoch, 0..200, Some(StartsFormerVoters)),
         (IgnoresToldRecovery, 0..200, Some(StartsFormerVoters)),
+        (OverlooksRecoveredDisk, 0..200, Some(StartsFormerVoters)),
+        (ForgetsRecoveryEarly, 0..300, Some(StartsFormerVoters)),
         (DeposesEarlierLeader, 0..100, Some(RecoversUnreachable)),
         (SeveralRecoveredAskNobody, 0..100, Some(RecoversUnreachable)),
         (TellsBrokersAnyEpoch, 0..300, Some(OpensPort)),

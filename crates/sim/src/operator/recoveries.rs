@@ -3,12 +3,14 @@
 use super::disks::{OFF, copy_log};
 use crate::options::Voters;
 use crate::world::{Down, ROOT, SimEvent, World, voter};
-use quorate_base::{Attempt, CommittedMark, NodeId, RECOVERY_EPOCH_MARGIN, ReplicaKey, UnusedLog};
+use quorate_base::{
+    Attempt, CommittedMark, NodeId, RECOVERY_EPOCH_MARGIN, ReplicaKey, UnusedLog, Uuid,
+};
 use quorate_protocol::batch::encode_control_batch;
 use quorate_protocol::control::{ControlRecord, Voter};
 use quorate_storage::{
-    COMMITTED, CommittedStore, Disk, ElectionState, METADATA_DIR, QuorumStateVersion, VOTE,
-    VoteStore, open_node_dir,
+    COMMITTED, CommittedStore, Disk, ElectionState, METADATA_DIR, MetaProperties,
+    QuorumStateVersion, VOTE, VoteStore, open_node_dir,
 };
 use std::path::Path;
 use std::sync::Arc;
@@ -85,6 +87,9 @@ impl World {
         let others: Vec<NodeId> = self.options.node_ids().filter(|it| *it != id).collect();
         self.switch_off(&others, "seems lost");
         self.switch_off(&[id], "is recovered");
+        if self.options.voters == Voters::Dynamic && self.operator.prng.chance(1, 2) {
+            self.give_new_directory_id(id);
+        }
         self.recover(&[id]);
         // Responses of the former leader may still arrive.
         self.pass(OFF);
@@ -95,6 +100,10 @@ impl World {
         while acknowledged(self) == before {
             self.admins.values_mut().for_each(|admin| admin.leader = Some(id));
             assert!(self.advance(deadline), "LIVENESS: c{id} was recovered, and serves no client");
+        }
+        if self.options.voter_count == 3 && self.operator.prng.chance(1, 3) {
+            self.return_to_recovered_leader(id, &others);
+            return None;
         }
         self.end_process(id, true, "right after its first response");
         self.switch_off(&[id], "is moved");
@@ -114,30 +123,86 @@ impl World {
         // From now on, it may not exit.
         self.hosts.get_mut(&id).expect("it exists").is_mistaken = false;
         self.switch_on(&[id]);
+        self.wait_for_recovered_leader(id, &others);
         // Of five voters, the other three could still learn the epoch from the first.
         if self.options.voter_count == 3 && self.operator.prng.chance(1, 2) {
             self.fail_after_first_call(id, &others);
         }
         self.wait_until("the recovered voter leads again", |it| it.is_active(id));
+        if self.options.voter_count == 3 {
+            let have_stopped = |world: &World| !others.iter().any(|it| world.is_active(*it));
+            self.wait_until("the former voters give up their quorum", have_stopped);
+        }
         None
+    }
+
+    /// Each former voter loses the recovered leader as soon as it has accepted its log.
+    fn return_to_recovered_leader(&mut self, id: NodeId, others: &[NodeId]) {
+        self.switch_on(others);
+        let deadline = self.now + OFF;
+        let mut connected = others.to_vec();
+        while !connected.is_empty() && self.advance(deadline) {
+            let has_accepted = |it: &mut NodeId| {
+                let raft = self.hosts[it].process.as_ref().map(|it| it.node.raft());
+                raft.is_some_and(|it| it.last_recovery() >= RECOVERY_EPOCH_MARGIN)
+            };
+            let accepted: Vec<NodeId> = connected.extract_if(.., has_accepted).collect();
+            for other in accepted {
+                self.cut(id, other);
+                self.cut(other, id);
+            }
+        }
+        self.check_former_voters_elect_nobody(others);
+        self.mend_network();
+    }
+
+    fn check_former_voters_elect_nobody(&mut self, others: &[NodeId]) {
+        self.pass(OFF * 2);
+        for other in others {
+            assert!(
+                !(self.has_recovered_epoch(*other) && self.is_active(*other)),
+                "ONE LEADER: c{other} leads with the epoch of a recovery that has left it out"
+            );
+        }
+    }
+
+    /// The log is recovered into a directory that was just formatted.
+    fn give_new_directory_id(&mut self, id: NodeId) {
+        let (root, now_ms) = (Path::new(ROOT), self.wall_ms());
+        let host = self.hosts.get_mut(&id).expect("it exists");
+        host.directory_id = Uuid::random(&mut self.operator.prng);
+        let meta = MetaProperties::load(&host.disk, root).ok().flatten().expect("it is formatted");
+        let meta = MetaProperties { directory_id: Some(host.directory_id), ..meta };
+        meta.save(&host.disk, root, now_ms).expect("a healthy disk");
+    }
+
+    /// Kafka's voters heed no recovery. So until this node leads, and can refuse their logs, they must not learn its epoch.
+    fn wait_for_recovered_leader(&mut self, id: NodeId, others: &[NodeId]) {
+        let leads = |it: &World| {
+            it.hosts[&id].process.as_ref().is_some_and(|it| it.node.raft().is_leader())
+        };
+        let deadline = self.now + crate::run::SETTLE;
+        while !leads(self) {
+            assert!(
+                !others.iter().any(|it| self.has_recovered_epoch(*it)),
+                "ONE LEADER: a former voter learns the epoch of c{id}, which does not lead yet"
+            );
+            assert!(self.advance(deadline), "LIVENESS: c{id} was recovered, and does not lead");
+        }
+    }
+
+    /// Whether this is a running voter in the epoch of a recovery.
+    fn has_recovered_epoch(&self, id: NodeId) -> bool {
+        let raft = self.hosts[&id].process.as_ref().map(|it| it.node.raft());
+        raft.is_some_and(|it| it.is_voter() && it.epoch() >= RECOVERY_EPOCH_MARGIN)
     }
 
     /// The recovered voter fails as soon as a former voter has learned its epoch. They have not compared their logs yet.
     fn fail_after_first_call(&mut self, id: NodeId, others: &[NodeId]) {
-        let is_told = |world: &World, other: &NodeId| {
-            let raft = world.hosts[other].process.as_ref().map(|it| it.node.raft());
-            raft.is_some_and(|it| it.is_voter() && it.epoch() >= RECOVERY_EPOCH_MARGIN)
-        };
         let deadline = self.now + OFF * 2;
-        while !others.iter().any(|it| is_told(self, it)) && self.advance(deadline) {}
+        while !others.iter().any(|it| self.has_recovered_epoch(*it)) && self.advance(deadline) {}
         self.switch_off(&[id], "fails at once");
-        self.pass(OFF * 2);
-        for other in others {
-            assert!(
-                !(is_told(self, other) && self.is_active(*other)),
-                "ONE LEADER: c{other} leads with the epoch of a recovery that has left it out"
-            );
-        }
+        self.check_former_voters_elect_nobody(others);
         self.switch_on(&[id]);
     }
 
