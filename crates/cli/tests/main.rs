@@ -31,6 +31,7 @@ mod output;
 mod quorum;
 mod recover;
 mod renewals;
+mod replacement;
 mod request_limit;
 mod restore_with_brokers;
 mod scram_quorum;

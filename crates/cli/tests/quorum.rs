@@ -455,7 +455,7 @@ fn controller_with_the_id_of_another_process_is_not_added() {
     support::wait_for("it is added", || (add(&[]).exit_code == 0).then_some(()));
 }
 
-fn added(leader: &support::running::Running, id: i32) -> support::running::Running {
+pub fn added(leader: &support::running::Running, id: i32) -> support::running::Running {
     let new = leader.observer(id);
     let line = ["quorum", "-b", &leader.address, "add-controller", "-c", &new.node.file()];
     support::wait_for("it is added", || (quorate(&line).exit_code == 0).then_some(()));

@@ -5,7 +5,7 @@ use crate::support::three::three;
 use crate::support::{DEADLINE, quorate, wait_for};
 use quorate_base::NodeId;
 use quorate_client::{LiveOptions, Options, Quorum};
-use quorate_inspect::{LogState, NotCompared, compare_with_quorum};
+use quorate_inspect::{Inspection, NotCompared, compare_with_quorum};
 use quorate_server::survey::observe::{addresses, confirm_stop, observe};
 use quorate_testkit::free_port;
 use std::net::TcpListener;
@@ -45,7 +45,7 @@ fn yes_is_withdrawn_if_a_voter_fails_during_the_check() {
 fn missing_leader_says_nothing_about_a_log() {
     let options = LiveOptions::anonymous(vec!["127.0.0.1:1".to_owned()], Options::default());
     let deadline = Instant::now() + Duration::from_millis(300);
-    let result = compare_with_quorum(&LogState::default(), &options, deadline);
+    let result = compare_with_quorum(&Inspection::default(), &options, deadline);
     assert!(matches!(result, Err(NotCompared::NoLeader(_))), "{result:?}");
     assert!(Instant::now() >= deadline, "an election may end before");
 }

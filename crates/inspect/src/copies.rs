@@ -1,6 +1,7 @@
 //! Checks whether two metadata logs are copies of the same log. Offsets and epochs look the same in any two clusters,
 //! so this compares the checksums of the batches. Replicas copy batches byte for byte.
 
+use crate::Inspection;
 use crate::files::{BatchReader, Next};
 use crate::log_state::{LogState, SegmentState};
 use quorate_base::{Epoch, Offset, OffsetAndEpoch};
@@ -148,31 +149,48 @@ pub enum NotCompared {
 ///
 /// A directory with only a snapshot has no batch to compare. Then the quorum can only show that it lacks the snapshot's end.
 pub fn compare_with_quorum(
-    log: &LogState,
+    found: &Inspection,
     options: &LiveOptions,
     deadline: Instant,
 ) -> Result<Relation, NotCompared> {
+    let log = &found.log;
+    let ends = Ends { start: start(log), committed: found.committed_end(), end: log.end.offset };
+    search(|| Marks::of(log), ends, |place| read_at(place, log, options, deadline))
+}
+
+/// Where a log begins, up to where it is committed, and where it or its snapshot ends.
+#[derive(Clone, Copy)]
+struct Ends {
+    start: OffsetAndEpoch,
+    committed: Offset,
+    end: Offset,
+}
+
+/// The same for the `marks` of a log. `read` asks the leader for a place.
+fn search<I: Iterator<Item = Mark>, E>(
+    marks: impl Fn() -> I,
+    Ends { start, committed, end }: Ends,
+    read: impl Fn(OffsetAndEpoch) -> Result<Found, E>,
+) -> Result<Relation, E> {
     let mut limit = Offset::MAX;
     for _ in 0..QUESTIONS_MAX {
-        let Some((mark, epoch_before)) = last_below(log, limit) else {
+        let Some((mark, epoch_before)) = last_below(marks(), start.epoch, limit) else {
             if limit < Offset::MAX {
                 break;
             }
-            return Ok(match read_at(start(log), log, options, deadline)? {
+            return Ok(match read(start)? {
                 Found::CommonEnd(offset) => Relation::Diverged(offset),
                 _ => Relation::Incomparable,
             });
         };
-        let place = OffsetAndEpoch { offset: mark.base, epoch: epoch_before };
-        match read_at(place, log, options, deadline)? {
+        match read(OffsetAndEpoch { offset: mark.base, epoch: epoch_before })? {
             Found::Batch(found) => match mark.compare(found) {
-                // A later leader has replaced the batches of this epoch.
-                Relation::Diverged(_) => {
-                    let begins = log.epochs.iter().find(|it| it.epoch == mark.epoch);
-                    limit = begins.map_or(mark.base, |it| it.start_offset);
-                }
+                // A later leader has replaced this batch. It has accepted the epoch of the one before.
+                Relation::Diverged(_) => limit = mark.base,
                 // The rest of the directory's log is not in the leader's log.
                 Relation::Copies if limit < Offset::MAX => return Ok(Relation::Diverged(mark.end)),
+                // A snapshot has later records, whose batches are damaged.
+                Relation::Copies if mark.end < end => break,
                 relation => return Ok(relation),
             },
             Found::CommonEnd(0) => {
@@ -184,13 +202,18 @@ pub fn compare_with_quorum(
             Found::Nothing => break,
         }
     }
-    Ok(Relation::Incomparable)
+    // The leader lacks everything from `limit` on. If that is committed here, the exact place does not matter.
+    Ok(if limit < committed { Relation::Diverged(limit) } else { Relation::Incomparable })
 }
 
 /// The last batch that ends at or before `limit`, and the epoch of the batch before it.
-fn last_below(log: &LogState, limit: Offset) -> Option<(Mark, Epoch)> {
-    let (mut last, mut epoch_before) = (None::<Mark>, start(log).epoch);
-    for mark in Marks::of(log).take_while(|mark| mark.end <= limit) {
+fn last_below(
+    marks: impl Iterator<Item = Mark>,
+    first_epoch: Epoch,
+    limit: Offset,
+) -> Option<(Mark, Epoch)> {
+    let (mut last, mut epoch_before) = (None::<Mark>, first_epoch);
+    for mark in marks.take_while(|mark| mark.end <= limit) {
         epoch_before = last.map_or(epoch_before, |it| it.epoch);
         last = Some(mark);
     }
@@ -248,4 +271,79 @@ fn read_at(
         Step::Snapshot(_) => Found::Nothing,
         Step::NoLeader(attempts) => return Err(NotCompared::NoLeader(attempts)),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A batch of two records for each epoch.
+    fn log_of(epochs: &[Epoch]) -> Vec<Mark> {
+        let mark =
+            |(base, epoch): (Offset, &Epoch)| Mark { base, end: base + 2, epoch: *epoch, crc: 0 };
+        (0..).step_by(2).zip(epochs).map(mark).collect()
+    }
+
+    /// Compares a committed log with a leader that responds by the rules of Fetch, and has only a snapshot up to `start`.
+    fn compare(own: &[Mark], end: Offset, leader: &[Mark], start: Offset) -> Relation {
+        let read = |place: OffsetAndEpoch| {
+            if place.offset < start {
+                return Ok(Found::Nothing);
+            }
+            let last = leader.iter().rfind(|it| it.epoch <= place.epoch);
+            let (epoch, epoch_end) = last.map_or((0, 0), |it| (it.epoch, it.end));
+            if epoch != place.epoch || epoch_end < place.offset {
+                let own_end = own.iter().rfind(|it| it.epoch <= epoch).map_or(0, |it| it.end);
+                return Ok::<_, ()>(Found::CommonEnd(epoch_end.min(own_end)));
+            }
+            let batch = leader.iter().find(|it| it.base == place.offset);
+            Ok(batch.map_or(Found::End, |it| Found::Batch(*it)))
+        };
+        search(
+            || own.iter().copied(),
+            Ends { start: OffsetAndEpoch::default(), committed: end, end },
+            read,
+        )
+        .unwrap()
+    }
+
+    /// All logs of five batches or fewer that begin in epoch 1 and end in epoch 4 or earlier.
+    fn all_logs() -> Vec<Vec<Epoch>> {
+        let mut logs = vec![vec![1]];
+        for at in 0.. {
+            let Some(log) = logs.get(at).filter(|it| it.len() < 5).cloned() else { break };
+            logs.extend((log[log.len() - 1]..=4).map(|epoch| [&log[..], &[epoch]].concat()));
+        }
+        logs
+    }
+
+    #[test]
+    fn search_finds_exactly_the_end_of_the_common_batches() {
+        for own in all_logs() {
+            for leader in all_logs() {
+                let common = own.iter().zip(&leader).take_while(|(a, b)| a == b).count();
+                // An epoch has one leader, so it begins at the same place in both logs.
+                let continues = |epoch: &Epoch| leader[common..].contains(epoch);
+                if own[common..].iter().any(continues) {
+                    continue;
+                }
+                let expected = match common == own.len() {
+                    true => Relation::Copies,
+                    false => Relation::Diverged(2 * common as Offset),
+                };
+                let found = compare(&log_of(&own), 2 * own.len() as Offset, &log_of(&leader), 0);
+                assert_eq!(found, expected, "{own:?} and the leader's {leader:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn batches_before_damage_say_nothing_about_a_later_snapshot() {
+        assert_eq!(compare(&log_of(&[1, 1]), 50, &log_of(&[1, 1, 2]), 0), Relation::Incomparable);
+    }
+
+    #[test]
+    fn missing_records_count_although_the_common_part_is_in_a_snapshot() {
+        assert_eq!(compare(&log_of(&[1; 5]), 10, &log_of(&[1, 1, 2]), 4), Relation::Diverged(4));
+    }
 }

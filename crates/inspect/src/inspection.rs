@@ -147,6 +147,11 @@ impl Inspection {
         self.committed.map_or(snapshot, |it| it.offset.max(snapshot))
     }
 
+    /// Whether this node has kept its log against a leader that lacks some of its records.
+    pub fn has_refused_leader(&self) -> bool {
+        self.refused_epoch.or(self.refused_recovery).is_some()
+    }
+
     /// Whether damage or a missing file keeps the image from reaching the end of what this node had.
     pub fn is_image_cut_short(&self) -> bool {
         let starts = self.log.segments.iter().map(|it| it.base_offset);

@@ -69,7 +69,7 @@ impl Rejoining {
             return Ok(None);
         }
         // The quorum's own voter can hold another log too, if an old copy of another voter's disk was restored.
-        Ok(match compare()? {
+        let why = match compare()? {
             Relation::Different(at) => Some(format!(
                 "holds the log of another quorum (another record at {at} than the leader has)"
             )),
@@ -83,7 +83,7 @@ impl Rejoining {
             {
                 Some("holds records that a recovery has left out".into())
             }
-            Relation::Incomparable if found.refused_epoch.or(found.refused_recovery).is_some() => Some(
+            Relation::Incomparable if found.has_refused_leader() => Some(
                 "holds a log that its controller has refused to give up: it may be the last copy of committed changes".into(),
             ),
             // A new quorum may list the directories of the old one.
@@ -97,7 +97,18 @@ impl Rejoining {
             // The quorum's log may begin with this one. The node cannot see that, because the leader sends it a snapshot.
             _ if !self.is_known => self.before_recovery(found).map(str::to_owned),
             _ => None,
-        })
+        };
+        Ok(why.or_else(|| {
+            self.would_lead_alone(found)
+                .then(|| "is an old copy, from the time when this node was the only voter".into())
+        }))
+    }
+
+    /// Whether the log lists only this node, although another one leads. The only voter follows nobody.
+    fn would_lead_alone(&self, found: &Inspection) -> bool {
+        self.is_known
+            && self.leader.is_some_and(|it| it.id != self.id)
+            && votes_alone(found, self.id)
     }
 
     /// Why a node with this log may never follow the leader, if the leader has only a snapshot of the part to compare

@@ -6,9 +6,9 @@
 use super::directory::{Directories, of_other_cluster, refused};
 use crate::failure::Failure;
 use crate::quorum::leader::ANSWER_MS;
-use quorate_base::RESTORE_EPOCH_MARGIN;
-use quorate_client::{LiveImage, LiveOptions, Quorum};
-use quorate_inspect::{LogState, NotCompared, Relation, compare_with_quorum};
+use quorate_base::{Epoch, RESTORE_EPOCH_MARGIN};
+use quorate_client::{LiveError, LiveImage, LiveOptions, Quorum};
+use quorate_inspect::{Inspection, NotCompared, Relation, compare_with_quorum};
 use quorate_metadata::Image;
 use quorate_ops::ObservedQuorum;
 use quorate_ops::changes::quota_key;
@@ -30,12 +30,16 @@ pub(super) fn check_nothing_is_lost(
 ) -> Result<(), Failure> {
     let Some(found) = &local.log else { return Ok(()) };
     let dir = local.metadata.display();
-    let has_refused = found.refused_epoch.or(found.refused_recovery).is_some();
+    let has_refused = found.has_refused_leader();
+    let may_be_left_out = has_refused || is_across_a_recovery(found, view.leader_epoch);
     let read = found.log.image.as_ref();
-    if has_refused && read.map_or(0, |it| it.at.offset) < found.committed_end() {
+    if may_be_left_out && read.map_or(0, |it| it.at.offset) < found.committed_end() {
+        let why = match has_refused {
+            true => "its controller has refused the quorum's log",
+            false => "it or the quorum was recovered or restored without the other",
+        };
         return Err(refused(format!(
-            "{dir} may be the last copy of some metadata: its controller has refused the quorum's log, and its own cannot be read to \
-             the end. {DECIDE}"
+            "{dir} may be the last copy of some metadata: {why}, and its log cannot be read to the end. {DECIDE}"
         )));
     }
     let Some(own) = read.map(|it| &it.image) else { return Ok(()) };
@@ -52,15 +56,13 @@ pub(super) fn check_nothing_is_lost(
     };
     let relation = match of_other_cluster(&local.metadata, &view.cluster_id) {
         true => Relation::Different(found.log_end()),
-        false => compare_with(quorum, &found.log).map_err(unchecked)?,
+        false => compare_with(quorum, found).map_err(unchecked)?,
     };
-    let was_recovered =
-        view.leader_epoch.abs_diff(found.log_end().epoch) >= RESTORE_EPOCH_MARGIN.unsigned_abs();
     let has_other_commits = match relation {
         Relation::Copies => return Ok(()),
         Relation::Different(_) => true,
-        Relation::Diverged(at) => at < found.committed_end() || has_refused,
-        Relation::Incomparable => has_refused || was_recovered,
+        Relation::Diverged(at) => at < found.committed_end() || may_be_left_out,
+        Relation::Incomparable => may_be_left_out,
     };
     let live = live_image(quorum).map_err(unchecked)?;
     let mut lines = only_in(own, live.image());
@@ -75,6 +77,12 @@ pub(super) fn check_nothing_is_lost(
         "{dir} may be the last copy of changes that the quorum lacks:\n  {}\nThe quorum may also have changed these itself since. {DECIDE}",
         lines.join("\n  ")
     )))
+}
+
+/// Whether a recovery or a restore lies between this log and the leader's. Damage may hide the log's last epochs.
+fn is_across_a_recovery(found: &Inspection, leader_epoch: Epoch) -> bool {
+    let epoch = found.log_end().epoch.max(found.committed.map_or(0, |it| it.epoch));
+    leader_epoch.abs_diff(epoch) >= RESTORE_EPOCH_MARGIN.unsigned_abs()
 }
 
 /// One line for each kind of metadata that `own` has and `other` lacks.
@@ -108,7 +116,10 @@ fn other_differences(own: &Image, other: &Image) -> Vec<String> {
     let topics = diff.topics().filter(|it| it.old.is_none()).filter_map(|it| it.new);
     let users = diff.scram().filter(|it| it.new.is_some());
     let acls = other.acls.iter().filter(|it| !own.acls.contains_equal(it));
+    let tokens = diff.delegation_tokens().filter_map(|it| it.old.or(it.new));
     lines([
+        ("feature(s) with another level", diff.features().map(|it| it.key.to_string()).collect()),
+        ("user(s) with other delegation tokens", tokens.map(|it| it.owner.to_string()).collect()),
         ("topic(s) only in the quorum", topics.map(|it| it.name.to_string()).collect()),
         (
             "SCRAM user(s) with another password in the quorum",
@@ -134,19 +145,25 @@ fn lines<const N: usize>(kinds: [(&str, BTreeSet<String>); N]) -> Vec<String> {
 }
 
 /// Looks for the end of a log in that of the quorum.
-pub(super) fn compare_with(quorum: &Quorum, log: &LogState) -> Result<Relation, Failure> {
+pub(super) fn compare_with(quorum: &Quorum, found: &Inspection) -> Result<Relation, Failure> {
     let deadline = Instant::now() + ELECTION_MAX;
-    compare_with_quorum(log, &as_observer(quorum), deadline).map_err(|error| match error {
+    compare_with_quorum(found, &as_observer(quorum), deadline).map_err(|error| match error {
         NotCompared::Refused(error) => error.into(),
         NotCompared::NoLeader(_) => Failure::failed(error.to_string()),
     })
 }
 
-/// Reads the quorum's metadata.
+/// Reads the quorum's metadata. While records arrive, that may take the command's whole timeout.
 pub(super) fn live_image(quorum: &Quorum) -> Result<LiveImage, Failure> {
     let mut live = LiveImage::new(as_observer(quorum));
-    live.catch_up(Duration::from_millis(ANSWER_MS.unsigned_abs().into()))?;
-    Ok(live)
+    loop {
+        let before = live.applied();
+        match live.catch_up(Duration::from_millis(ANSWER_MS.unsigned_abs().into())) {
+            Ok(()) => return Ok(live),
+            Err(LiveError::OutOfReach(_)) if live.applied() != before && !quorum.is_over() => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
 }
 
 fn as_observer(quorum: &Quorum) -> LiveOptions {
@@ -203,4 +220,22 @@ fn names_each_kind_of_metadata_that_only_one_image_has() {
         "1 principal(s) with ACLs only in the quorum: User:bo",
     ];
     assert_eq!(other_differences(&other, &own), revoked);
+}
+
+#[cfg(test)]
+#[test]
+fn names_other_features_and_tokens() {
+    use quorate_protocol::records::{DelegationTokenRecord, FeatureLevelRecord};
+    let level =
+        FeatureLevelRecord { name: "group.version".into(), feature_level: 1, ..Default::default() };
+    let (owner, token_id) = ("User:ana".into(), "a".into());
+    let token = DelegationTokenRecord { owner, token_id, ..Default::default() };
+    let mut own = Image::empty();
+    own.apply(&level.into()).and_then(|_| own.apply(&token.into())).unwrap();
+    let lines = [
+        "1 feature(s) with another level: group.version",
+        "1 user(s) with other delegation tokens: User:ana",
+    ];
+    assert_eq!(other_differences(&own, &Image::empty()), lines);
+    assert_eq!(other_differences(&Image::empty(), &own), lines);
 }

@@ -31,7 +31,7 @@ use quorate_inspect::Rejoining;
 use quorate_ops::replacement::{ALIVE, Step, fetched_while_watched, next_step};
 use quorate_ops::{ObservedQuorum, Replica, stop_controller};
 use quorate_protocol::ErrorCode;
-use quorate_storage::read_properties;
+use quorate_storage::{COMMITTED, read_properties};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::Command;
@@ -248,10 +248,15 @@ fn prepare(
         it.key.id == id && it.key.directory_id.is_some() && it.key.directory_id == meta.directory_id
     };
     let is_known = !view.is_static() && view.voters.values().any(is_known);
-    let Some(found) = &local.log else { return Ok((!is_known).then_some(Preparation::Keep)) };
+    let Some(found) = &local.log else {
+        if !is_known && local.metadata.join(COMMITTED).exists() {
+            return format("has lost its log, but still remembers the quorum of that log");
+        }
+        return Ok((!is_known).then_some(Preparation::Keep));
+    };
     let leader = view.voters.get(&view.leader_id).map(|it| it.key);
     let node = Rejoining { id, is_known, leader, leader_epoch: view.leader_epoch };
-    match node.why_set_aside(found, || compare_with(quorum, &found.log))? {
+    match node.why_set_aside(found, || compare_with(quorum, found))? {
         Some(why) => format(&why),
         None => Ok((!is_known).then_some(Preparation::Keep)),
     }

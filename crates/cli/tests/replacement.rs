@@ -1,0 +1,100 @@
+//! What `replace-controller` decides about a directory that still has a log.
+
+use crate::quorum::added;
+use crate::support::running::{Running, alone, spawn};
+use crate::support::{Answer, Node, decides, quorate, wait_for};
+use quorate_storage::COMMITTED;
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+fn dry_run(node: &Node, quorum: &Running, more: &[&str]) -> Answer {
+    let line = ["quorum", "replace-controller", "-b", &quorum.address, "-c", &node.file()];
+    quorate(&[&line[..], &["--dry-run"], more].concat())
+}
+
+fn copy(from: &Path, to: &Path) {
+    assert!(Command::new("cp").arg("-a").args([from, to]).status().unwrap().success());
+}
+
+fn recover(node: &Node) {
+    let dir = node.dir().display().to_string();
+    quorate(&["recover", &dir, "--no-probe", "--execute", "--accept-loss"]).assert_out(0, "");
+}
+
+/// Stops a controller, calls `meanwhile`, and starts it again.
+fn restarted(running: Running, meanwhile: impl FnOnce(&Node)) -> Running {
+    let address = running.address.clone();
+    let (node, _) = running.stop();
+    meanwhile(&node);
+    let running = spawn(node, address);
+    running.await_ready();
+    running
+}
+
+/// Its controller exits, and advises this command.
+#[test]
+fn old_copy_of_the_first_voter_is_replaced() {
+    let saved = tempfile::tempdir().unwrap();
+    let old = saved.path().join("old");
+    let first = restarted(alone(&[]), |node| copy(&node.dir(), &old));
+    let others = [added(&first, 2), added(&first, 3)];
+    let (node, _) = first.stop();
+    fs::remove_dir_all(node.dir()).unwrap();
+    copy(&old, &node.dir());
+    let leader = wait_for("another one leads", || others.iter().find(|it| decides(&it.address)));
+    dry_run(&node, leader, &[]).assert_out(0, "when this node was the only voter");
+}
+
+/// A damaged node is the one that a recovery leaves out. It does not start, so it has never refused the new leader.
+#[test]
+fn damaged_log_from_before_a_recovery_may_be_the_last_copy() {
+    let first = alone(&[]);
+    let (node, _) = added(&first, 2).stop();
+    let first = restarted(first, recover);
+    let segment = node.dir().join("__cluster_metadata-0/00000000000000000000.log");
+    let mut bytes = fs::read(&segment).unwrap();
+    bytes[70] ^= 1;
+    fs::write(&segment, bytes).unwrap();
+    dry_run(&node, &first, &[]).assert_err(3, "its log cannot be read to the end");
+    dry_run(&node, &first, &["--accept-loss"]).assert_out(0, "make controller 2 a voter");
+}
+
+/// The saved committed offset lags by up to a second, so a crash hides that the last changes were acknowledged.
+#[test]
+fn last_changes_before_a_recovery_are_compared() {
+    let saved = tempfile::tempdir().unwrap();
+    let (old, mark) = (saved.path().join("old"), saved.path().join("mark"));
+    let first = alone(&[]);
+    drop(first.broker(11, 9092));
+    let second = added(&first, 2);
+    let address = second.address.clone();
+    let (node, _) = second.stop();
+    fs::copy(node.dir().join(COMMITTED), &mark).unwrap();
+    let (first_address, (first, _)) = (first.address.clone(), first.stop());
+    copy(&first.dir(), &old);
+
+    let both = [spawn(first, first_address), spawn(node, address)];
+    let leader = wait_for("one leads", || both.iter().find(|it| decides(&it.address)));
+    leader.set_for_brokers("", "log.retention.ms", "86400000");
+    let [(address, first), (_, second)] = both.map(|it| (it.address.clone(), it.node));
+    fs::copy(&mark, second.dir().join(COMMITTED)).unwrap();
+    fs::remove_dir_all(first.dir()).unwrap();
+    copy(&old, &first.dir());
+    recover(&first);
+    let first = spawn(first, address);
+    first.await_ready();
+    dry_run(&second, &first, &[]).assert_err(3, "1 resource(s) with other settings");
+}
+
+/// With the old mark, the node could refuse its leader, and the command would wait for it in vain.
+#[test]
+fn mark_of_a_deleted_log_is_set_aside() {
+    let leader = alone(&[]);
+    let second = leader.observer(2);
+    second.await_ready();
+    wait_for("it has a mark", || second.node.dir().join(COMMITTED).exists().then_some(()));
+    let (node, _) = second.stop();
+    fs::remove_dir_all(node.dir().join("__cluster_metadata-0")).unwrap();
+    dry_run(&node, &leader, &[]).assert_out(0, "has lost its log");
+}
