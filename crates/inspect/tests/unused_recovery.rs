@@ -32,3 +32,22 @@ fn last_copy_does_not_count_as_unused() {
     let (after, _) = recovered_with(CommittedMark { refused_epoch: Some(9), ..Default::default() });
     assert_eq!(after.vote.own.expect("a vote file").unused, None);
 }
+
+/// Only one of two voters has met the mistaken recovery. The log of the other one is kept.
+#[test]
+fn undone_recovery_does_not_count_as_unused() {
+    let golden = three();
+    let first = plan(&request(&golden[..2])).expect("a plan");
+    let other = golden[..2].iter().find(|it| it.root != first.source().directory).expect("two");
+    let refused_recovery = Some(quorate_base::RECOVERY_EPOCH_MARGIN + first.end.epoch);
+    let mark = CommittedMark { refused_recovery, ..CommittedMark::default() };
+    CommittedStore::new(Arc::new(FileDisk), &other.root).save(mark).expect("can be written");
+    let found = plan(&request(&golden[..2])).expect("a plan");
+    assert_eq!(
+        (found.undoes, &found.source().directory),
+        (refused_recovery, &first.source().directory)
+    );
+    execute(&found, None, "T", 1000).expect("it is recovered");
+    let after = inspect(&InspectOptions::of(&found.source().directory));
+    assert_eq!(after.vote.own.expect("a vote file").unused, None);
+}

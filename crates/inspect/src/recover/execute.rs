@@ -185,10 +185,13 @@ fn change(
     Ok(())
 }
 
-/// `None` if the kept log has refused a leader. It may be the last copy of committed records then, and must not give way.
+/// `None` if the kept log or one of its voters has refused a leader. It may be the last copy of committed records then, and must not
+/// give way.
 fn unused_log(plan: &Plan) -> Option<UnusedLog> {
     let kept = &plan.source().inspection;
-    let has_refused = kept.refused_epoch.or(kept.refused_recovery).is_some();
+    let mut voters = plan.candidates.iter().filter(|it| it.is_voter);
+    let has_refused =
+        kept.has_refused_leader() || voters.any(|it| it.inspection.has_refused_leader());
     // A recovery of a log that is still unused adds nothing that anybody relies on.
     let before = kept.vote.own.as_ref().and_then(|it| it.unused);
     (!has_refused).then(|| before.unwrap_or(UnusedLog::Recovered { from_epoch: plan.end.epoch }))

@@ -22,22 +22,30 @@ use std::sync::Arc;
 
 /// The extension of the old directory during an exchange that takes three steps.
 const SET_ASIDE: &str = "replaced";
+/// The extension of the new directory until that exchange.
+const UNFINISHED: &str = "recovering";
 
 /// What to do if a recovery has ended between these steps.
 pub(super) fn interrupted_exchange(root: &Path) -> Option<String> {
     let log = root.join(METADATA_DIR);
     let log = fs::read_link(&log).map_or(log, |target| root.join(target));
     let aside = log.with_added_extension(SET_ASIDE);
-    let remedy = match log.exists() {
-        true => "The new log is in place, so move that folder out of the log directory".to_owned(),
-        false => format!("Rename it to {}", log.display()),
+    let shown = log.display();
+    let remedy = match (log.exists(), log.with_added_extension(UNFINISHED).exists()) {
+        (true, false) => {
+            "The new log is in place, so move that folder out of the log directory".to_owned()
+        }
+        (true, true) => format!(
+            "A controller has started since, and has created a new {shown}. Move that one out of the log directory, rename the old log to it"
+        ),
+        (false, _) => format!("Rename it to {shown}"),
     };
     aside.is_dir().then(|| format!("an interrupted recovery has left the old log in {}. {remedy}, and run this command again", aside.display()))
 }
 
 /// The new directory until it is complete. After the exchange, the old one until it is deleted.
 pub(crate) fn unfinished(root: &Path) -> PathBuf {
-    real_log_dir(root).with_added_extension("recovering")
+    real_log_dir(root).with_added_extension(UNFINISHED)
 }
 
 /// Removes the [`unfinished`] directory, if there is one.
@@ -244,4 +252,18 @@ fn sync(dir: &Path) -> io::Result<()> {
 
 fn at<T>(doing: &'static str, path: &Path, result: io::Result<T>) -> Result<T, ExecuteError> {
     result.map_err(|error| ExecuteError::io(doing, path, error))
+}
+
+#[cfg(test)]
+#[test]
+fn log_of_a_start_is_not_taken_for_the_new_one() {
+    let root = tempfile::tempdir().unwrap();
+    let log = root.path().join(METADATA_DIR);
+    let advice_with = |folder: PathBuf| {
+        fs::create_dir(folder).unwrap();
+        interrupted_exchange(root.path()).unwrap()
+    };
+    assert!(advice_with(log.with_added_extension(SET_ASIDE)).contains("Rename it"));
+    assert!(advice_with(log.clone()).contains("is in place"));
+    assert!(advice_with(unfinished(root.path())).contains("rename the old log"));
 }
