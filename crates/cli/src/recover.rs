@@ -10,7 +10,7 @@ use clap::Command;
 use quorate_base::{Attempt, NodeId};
 use quorate_client::Options;
 use quorate_config::StorageConfig;
-use quorate_config::address::{parse_host_port, parse_listener};
+use quorate_config::address::{is_all_interfaces, parse_host_port, parse_listener};
 use quorate_inspect::recover::{
     Answer, EndpointChange, ExecuteError, Plan, PlanError, ProbeResult, Refusal, Request, execute,
     plan, probe, space_warnings,
@@ -151,7 +151,7 @@ fn request(parsed: &Parsed) -> Result<Request, Failure> {
     });
     let endpoints = parsed.values("set-endpoint").map(endpoint).collect::<Result<Vec<_>, _>>()?;
     for (index, it) in endpoints.iter().enumerate() {
-        if it.host.parse::<std::net::IpAddr>().is_ok_and(|it| it.is_unspecified()) {
+        if is_all_interfaces(&it.host) {
             let why =
                 format!("--set-endpoint: no other node can reach voter {} at {}", it.id, it.host);
             return Err(Failure::usage(why));

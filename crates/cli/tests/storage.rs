@@ -106,6 +106,18 @@ fn a_node_without_first_voters_gets_no_voters_and_an_unstable_level_if_asked() {
     );
 }
 
+/// The first one was interrupted, or somebody has deleted its `meta.properties` to correct it.
+#[test]
+fn second_format_keeps_no_voters_of_the_first() {
+    let node = Node::standalone(1);
+    let first_voters =
+        node.dir().join("__cluster_metadata-0/00000000000000000000-0000000000.checkpoint");
+    assert!(first_voters.exists());
+    std::fs::remove_file(node.dir().join("meta.properties")).unwrap();
+    let _node = node.formatted(&["--no-initial-controllers"]);
+    assert!(!first_voters.exists());
+}
+
 #[test]
 fn a_static_quorum_is_formatted_without_flags() {
     let node = Node::fixed(1);

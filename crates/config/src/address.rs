@@ -22,6 +22,11 @@ impl fmt::Display for Listener {
     }
 }
 
+/// Whether a host stands for all interfaces, in any notation. No other node can connect to it.
+pub fn is_all_interfaces(host: &str) -> bool {
+    host.is_empty() || host.parse::<IpAddr>().is_ok_and(|it| it.to_canonical().is_unspecified())
+}
+
 /// Shows `host:port`, with brackets around an IPv6 address.
 pub struct HostPort<'a> {
     /// Host name or address.

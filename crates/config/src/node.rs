@@ -245,7 +245,7 @@ const PROTOCOLS: &str = "PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL";
 pub(super) fn advertised(v: &mut Values<'_>, listeners: &[Listener]) -> Vec<Listener> {
     let said = parse_listeners(v, "advertised.listeners");
     for listener in &said {
-        if listener.host == "0.0.0.0" || listener.host == "::" {
+        if !listener.host.is_empty() && address::is_all_interfaces(&listener.host) {
             v.wrong_named(
                 "advertised.listeners",
                 &format!(
@@ -263,7 +263,7 @@ pub(super) fn advertised(v: &mut Values<'_>, listeners: &[Listener]) -> Vec<List
     }
     let choose = |bound: &Listener| {
         let mut listener = said.iter().find(|l| l.name == bound.name).unwrap_or(bound).clone();
-        if listener.host == "0.0.0.0" || listener.host == "::" {
+        if address::is_all_interfaces(&listener.host) {
             listener.host.clear();
         }
         listener

@@ -7,7 +7,9 @@ use crate::error::{At, StorageError};
 use crate::meta_properties::{MetaProperties, new_directory_id};
 use crate::node_dir::{METADATA_DIR, check_only_metadata_log};
 use crate::segment;
-use crate::snapshot::{SnapshotVoters, parse_snapshot_file_name};
+use crate::snapshot::{
+    BOOTSTRAP_SNAPSHOT_ID, SnapshotVoters, parse_snapshot_file_name, snapshot_file_name,
+};
 use crate::unfinished_restore::check_no_restore;
 use crate::vote::{QUORUM_STATE, VOTE, mark_replaced_disk};
 use bytes::Bytes;
@@ -183,15 +185,17 @@ pub fn format_around_log(
     Ok(done)
 }
 
-/// Removes the vote files and the committed mark if `meta.properties` and the log were deleted without them. They
-/// describe a log that this directory no longer has. If there still is a log, they belong to it and are kept.
+/// Removes the vote files, the committed mark and the first voters if `meta.properties` and the log were deleted without
+/// them, or a format was interrupted. They describe a log that this directory does not have. If there still is a log, they belong to it and are kept.
 fn remove_state_of_deleted_log(disk: &dyn Disk, root: &Path) -> Result<(), StorageError> {
     if !log_files(disk, root)?.is_empty() {
         return Ok(());
     }
     let metadata_dir = root.join(METADATA_DIR);
-    if list_or_none(disk, &metadata_dir)?.iter().any(|name| name == QUORUM_STATE) {
-        remove_if_there(disk, &metadata_dir.join(QUORUM_STATE))?;
+    let first_voters = snapshot_file_name(BOOTSTRAP_SNAPSHOT_ID);
+    let is_left = |name: &&String| *name == QUORUM_STATE || **name == first_voters;
+    for name in list_or_none(disk, &metadata_dir)?.iter().filter(is_left) {
+        remove_if_there(disk, &metadata_dir.join(name))?;
         disk.sync_dir(&metadata_dir).at("sync", &metadata_dir)?;
     }
     remove_if_there(disk, &root.join(VOTE))?;

@@ -8,7 +8,7 @@ use crate::failure::Failure;
 use quorate_base::{NodeId, ReplicaKey, Uuid};
 use quorate_client::{ClientError, DescribedQuorum, Quorum, host_port};
 use quorate_config::StorageConfig;
-use quorate_config::address::parse_listener;
+use quorate_config::address::{is_all_interfaces, parse_listener};
 use quorate_ops::calls::electors;
 use quorate_ops::names::printable;
 use quorate_ops::report::{NodeReport, Question};
@@ -378,7 +378,7 @@ pub fn advertised_listeners(
     let listener = config.controller_listener.clone().ok_or_else(|| {
         Failure::usage(format!("{shown}: listeners has none of controller.listener.names"))
     })?;
-    if listener.host.is_empty() || listener.host == "0.0.0.0" || listener.host == "::" {
+    if is_all_interfaces(&listener.host) {
         return Err(Failure::usage(format!(
             "{shown}: {} has no host that others can dial; set advertised.listeners",
             listener.name

@@ -7,7 +7,7 @@ use crate::failure::Failure;
 use bytes::Bytes;
 use quorate_base::{NodeId, Prng, ReplicaKey, Uuid};
 use quorate_config::StorageConfig;
-use quorate_config::address::parse_host_port;
+use quorate_config::address::{is_all_interfaces, parse_host_port};
 use quorate_config::combined::{CombinedNode, controller_id};
 use quorate_ops::levels;
 use quorate_protocol::MetadataRecord;
@@ -291,8 +291,8 @@ fn own_endpoint(config: &StorageConfig) -> Result<VoterEndpoint, Failure> {
         )
     })?;
     // As in Kafka's tool: other nodes cannot connect to the address of all interfaces.
-    let all_interfaces = matches!(listener.host.as_str(), "" | "0.0.0.0" | "::");
-    let host = if all_interfaces { "localhost".to_owned() } else { listener.host };
+    let host =
+        if is_all_interfaces(&listener.host) { "localhost".to_owned() } else { listener.host };
     Ok(VoterEndpoint { name: listener.name, host, port: listener.port })
 }
 
@@ -306,6 +306,11 @@ fn parse_voters(list: &str, listener: &str) -> Result<Vec<Voter>, Failure> {
                  0@example.com:8082:JEXY6aqzQY-32P5TStzaFg"
             ))
         })?;
+        if voter.endpoints.iter().any(|it| is_all_interfaces(&it.host)) {
+            return Err(Failure::usage(format!(
+                "No other node can connect to the initial controller \"{text}\". Use a name or an address of its machine."
+            )));
+        }
         if voters.iter().any(|other| other.key.id == voter.key.id) {
             let id = voter.key.id;
             return Err(Failure::usage(format!("Initial controller {id} is there twice.")));
@@ -350,6 +355,8 @@ mod tests {
             "1@localhost:1:short",
             "1@localhost:1:AAAAAAAAAAAAAAAAAAAAAA",
             &format!("{one},{one}"),
+            &one.replace("localhost", "0.0.0.0"),
+            &one.replace("localhost", "[0:0:0:0:0:0:0:0]"),
             &one.replace("localhost", &"h".repeat(40_000)),
         ] {
             assert_eq!(parse_voters(bad, "CONTROLLER").unwrap_err().exit_code, 2, "{bad}");

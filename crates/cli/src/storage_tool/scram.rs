@@ -3,6 +3,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
+use quorate_controller::decide::scram::SALT_MAX_BYTES;
 use quorate_protocol::records::UserScramCredentialRecord;
 use quorate_security::sasl::{Hash, ScramSecret};
 
@@ -56,6 +57,13 @@ pub fn credential(
         )?;
     let fields = parse_fields(fields)?;
     let name = fields.name.ok_or("You must supply 'name' to add-scram")?;
+    let is_secret_empty = fields.password.as_ref().is_some_and(|it| it.is_empty())
+        || fields.salted_password.as_ref().is_some_and(|it| it.is_empty());
+    if name.is_empty() || is_secret_empty {
+        return Err(
+            "The name and the password of add-scram must not be empty. Is a variable unset?".into(),
+        );
+    }
     let iterations = fields.iterations.unwrap_or(*ITERATIONS.start());
     if iterations < *ITERATIONS.start() {
         let min = ITERATIONS.start();
@@ -64,6 +72,11 @@ pub fn credential(
     if iterations > *ITERATIONS.end() {
         let max = ITERATIONS.end();
         return Err(format!("The 'iterations' value must be <= {max} for add-scram using {shown}"));
+    }
+    if fields.salt.as_ref().is_some_and(|it| it.len() > SALT_MAX_BYTES) {
+        return Err(format!(
+            "The 'salt' of add-scram must not be longer than {SALT_MAX_BYTES} bytes"
+        ));
     }
     let (salt, salted) = match (fields.password, fields.salted_password, fields.salt) {
         (None, None, _) => {
@@ -197,7 +210,11 @@ mod tests {
 
     #[test]
     fn each_mistake_is_named() {
+        let long_salt = format!("SCRAM-SHA-256=[name=a,password=b,salt={}]", "A".repeat(1400));
         for (argument, hint) in [
+            (long_salt.as_str(), "longer than 1024"),
+            ("SCRAM-SHA-256=[name=a,password=]", "must not be empty"),
+            ("SCRAM-SHA-256=[name=,password=b]", "must not be empty"),
             ("foo", "equals sign"),
             ("SCRAM-SHA-1=[name=a,password=b]", "not supported"),
             ("SCRAM-SHA-256=name=a", "brackets"),

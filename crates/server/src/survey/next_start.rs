@@ -12,6 +12,7 @@ use crate::run::advertised_host;
 use crate::zk_migration::load_logins;
 use quorate_base::NodeId;
 use quorate_client::{LiveImage, Quorum, host_port};
+use quorate_config::address::is_all_interfaces;
 use quorate_config::{CONNECTIONS_PER_ADDRESS_MIN, ServerConfig};
 use quorate_metadata::Image;
 use quorate_ops::names::printable;
@@ -165,8 +166,9 @@ fn check_ports(config: &ServerConfig, observed: &ObservedQuorum) -> Result<(), S
             || running.is_none_or(|all| quorate_config::parts(all).any(has_it))
     };
     if let Some(http) = config.http.as_ref().filter(|it| it.port != 0) {
-        let is_any = |host: &str| ["", "0.0.0.0", "::"].contains(&host);
-        let overlaps = |host: &str| host == http.host || is_any(host) || is_any(&http.host);
+        let overlaps = |host: &str| {
+            host == http.host || is_all_interfaces(host) || is_all_interfaces(&http.host)
+        };
         if let Some(other) =
             config.listeners.iter().find(|it| it.port == http.port && overlaps(&it.host))
         {
