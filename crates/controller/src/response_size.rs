@@ -45,11 +45,10 @@ pub fn listed_bytes(response: &AnyResponse) -> usize {
 fn text_bytes(response: &AnyResponse) -> usize {
     match response {
         AnyResponse::DescribeConfigs(it) => {
-            let value = |it: &Option<KStr>| it.as_ref().map_or(0, |it| it.len());
             let configs = it.results.iter().flat_map(|it| &it.configs);
             let synonyms = configs.clone().flat_map(|it| &it.synonyms);
-            configs.map(|it| it.name.len() + value(&it.value)).sum::<usize>()
-                + synonyms.map(|it| it.name.len() + value(&it.value)).sum::<usize>()
+            configs.map(|it| it.name.len() + length(&it.value)).sum::<usize>()
+                + synonyms.map(|it| it.name.len() + length(&it.value)).sum::<usize>()
         }
         AnyResponse::DescribeAcls(it) => {
             let names = it.resources.iter().map(|it| it.resource_name.len());
@@ -60,6 +59,55 @@ fn text_bytes(response: &AnyResponse) -> usize {
             let acls = it.filter_results.iter().flat_map(|it| &it.matching_acls);
             acls.map(|it| it.resource_name.len() + it.principal.len() + it.host.len()).sum()
         }
+        AnyResponse::DescribeUserScramCredentials(it) => {
+            it.results.iter().map(|it| it.user.len() + length(&it.error_message)).sum()
+        }
+        AnyResponse::DescribeClientQuotas(it) => {
+            let entities = it.entries.iter().flatten().flat_map(|it| &it.entity);
+            entities.map(|it| length(&it.entity_name)).sum()
+        }
+        AnyResponse::DescribeDelegationToken(it) => {
+            let renewers = it.tokens.iter().flat_map(|it| &it.renewers);
+            let owners = it
+                .tokens
+                .iter()
+                .map(|it| it.principal_name.len() + it.token_requester_principal_name.len());
+            owners.chain(renewers.map(|it| it.principal_name.len())).sum()
+        }
+        AnyResponse::ElectLeaders(it) => {
+            it.replica_election_results.iter().map(|it| it.topic.len()).sum()
+        }
+        AnyResponse::ListPartitionReassignments(it) => {
+            it.topics.iter().map(|it| it.name.len()).sum()
+        }
         _ => 0,
+    }
+}
+
+fn length(text: &Option<KStr>) -> usize {
+    text.as_ref().map_or(0, |it| it.len())
+}
+
+#[cfg(test)]
+#[test]
+fn stored_names_count_with_their_length() {
+    use quorate_protocol::messages::{
+        describe_client_quotas_response as quotas, describe_delegation_token_response as tokens,
+        describe_user_scram_credentials_response as scram,
+    };
+    let name = || KStr::from("n".repeat(30_000));
+    let results =
+        vec![scram::DescribeUserScramCredentialsResult { user: name(), ..Default::default() }];
+    let entity = vec![quotas::EntityData { entity_name: Some(name()), ..Default::default() }];
+    let entries = Some(vec![quotas::EntryData { entity, ..Default::default() }]);
+    let tokens =
+        vec![tokens::DescribedDelegationToken { principal_name: name(), ..Default::default() }];
+    let responses: [AnyResponse; 3] = [
+        scram::DescribeUserScramCredentialsResponse { results, ..Default::default() }.into(),
+        quotas::DescribeClientQuotasResponse { entries, ..Default::default() }.into(),
+        tokens::DescribeDelegationTokenResponse { tokens, ..Default::default() }.into(),
+    ];
+    for (index, response) in responses.iter().enumerate() {
+        assert!(listed_bytes(response) > 30_000, "response {index}");
     }
 }

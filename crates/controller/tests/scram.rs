@@ -99,6 +99,8 @@ fn hex(text: &str) -> Vec<u8> {
 fn invalid_scram_changes_are_rejected() {
     let no_password =
         ScramCredentialUpsertion { salted_password: Bytes::new(), ..set("u", SHA_256, 4096) };
+    let long_salt =
+        ScramCredentialUpsertion { salt: vec![7; 1025].into(), ..set("u", SHA_256, 4096) };
     #[rustfmt::skip]
     let rows = [
         (vec![], vec![set("u", SHA_256, 4096), set("u", SHA_512, 4096)], "DUPLICATE_RESOURCE", "A user credential cannot be altered twice in the same request"),
@@ -112,6 +114,8 @@ fn invalid_scram_changes_are_rejected() {
         (vec![delete("u", SHA_512)], vec![], "RESOURCE_NOT_FOUND", "Attempt to delete a user credential that does not exist"),
         (vec![], vec![set("u", SHA_256, 4095)], "UNACCEPTABLE_CREDENTIAL", "Too few iterations"),
         (vec![], vec![set("u", SHA_512, 16385)], "UNACCEPTABLE_CREDENTIAL", "Too many iterations"),
+        // Kafka accepts it.
+        (vec![], vec![long_salt], "UNACCEPTABLE_CREDENTIAL", "The salt must not be longer than 1024 bytes"),
         // Kafka responds UNKNOWN_SERVER_ERROR.
         (vec![], vec![no_password], "UNACCEPTABLE_CREDENTIAL", "The salted password must not be empty"),
     ];

@@ -15,6 +15,8 @@ use std::time::Duration;
 const AGAIN: Duration = Duration::from_secs(60);
 /// The reasons are kept for at most this many brokers.
 const BROKERS_MAX: usize = 256;
+/// The most lines for all brokers in [`AGAIN`].
+const LINES_MAX: usize = 2 * BROKERS_MAX;
 
 /// A rejected registration.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -91,7 +93,11 @@ impl Misfit {
 
 /// The last logged reason per broker, so that a broker that retries every second does not fill the log.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct RefusedBrokers(BTreeMap<NodeId, (String, Time)>);
+pub(crate) struct RefusedBrokers {
+    last: BTreeMap<NodeId, (String, Time)>,
+    /// Since when lines are counted, and their number. A sender can make each reason a new one.
+    lines: (Time, usize),
+}
 
 impl RefusedBrokers {
     /// The line for the log, if one is due.
@@ -104,14 +110,25 @@ impl RefusedBrokers {
         let broker = NodeId(request.broker_id);
         let text = refused.text(broker);
         let is_old = |at: Time| now.since(at) >= AGAIN;
-        if self.0.get(&broker).is_some_and(|(last, at)| *last == text && !is_old(*at)) {
+        if self.last.get(&broker).is_some_and(|(last, at)| *last == text && !is_old(*at)) {
             return None;
         }
-        if self.0.len() >= BROKERS_MAX {
-            self.0.retain(|_, (_, at)| !is_old(*at));
+        if is_old(self.lines.0) {
+            self.lines = (now, 0);
         }
-        if self.0.len() < BROKERS_MAX {
-            self.0.insert(broker, (text.clone(), now));
+        if self.lines.1 >= LINES_MAX {
+            return None;
+        }
+        self.lines.1 += 1;
+        let text = match self.lines.1 {
+            LINES_MAX => format!("{text}. More refusals in this minute are not logged"),
+            _ => text,
+        };
+        if self.last.len() >= BROKERS_MAX {
+            self.last.retain(|_, (_, at)| !is_old(*at));
+        }
+        if self.last.len() < BROKERS_MAX {
+            self.last.insert(broker, (text.clone(), now));
         }
         Some((refused.level(), text))
     }
@@ -120,6 +137,21 @@ impl RefusedBrokers {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn many_brokers_do_not_fill_the_log() {
+        let mut refused_brokers = RefusedBrokers::default();
+        let refused = RefusedRegistration::new(ErrorCode::InvalidRegistration, "no directory");
+        for ms in [0, 60_000] {
+            let line = |broker_id| {
+                let request = BrokerRegistrationRequest { broker_id, ..Default::default() };
+                refused_brokers.line(&request, &refused, Time::from_millis(ms))
+            };
+            let lines: Vec<_> = (0..10_000).filter_map(line).collect();
+            assert_eq!(lines.len(), LINES_MAX);
+            assert!(lines[LINES_MAX - 1].1.ends_with("are not logged"));
+        }
+    }
 
     #[test]
     fn same_reason_is_logged_once_a_minute() {

@@ -26,6 +26,8 @@ use std::collections::BTreeMap;
 const MIN_ITERATIONS: i32 = 4096;
 /// The most iterations that Kafka accepts for a credential.
 pub const MAX_ITERATIONS: i32 = 16384;
+/// The longest salt, in bytes. Kafka's tools write 26. Each attempt to log in gets a copy, before it has proven anything.
+pub const SALT_MAX_BYTES: usize = 1024;
 
 /// Sets and removes credentials. Each user is checked separately; a user named twice gets an error only. The response
 /// lists removed credentials, then set ones, then errors.
@@ -169,6 +171,9 @@ fn check_upsertion(
     }
     if upsertion.iterations > MAX_ITERATIONS {
         return unacceptable("Too many iterations");
+    }
+    if upsertion.salt.len() > SALT_MAX_BYTES {
+        return unacceptable(&format!("The salt must not be longer than {SALT_MAX_BYTES} bytes"));
     }
     if upsertion.salted_password.is_empty() {
         return unacceptable("The salted password must not be empty");

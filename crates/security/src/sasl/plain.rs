@@ -20,7 +20,8 @@ impl PlainServer {
     pub fn step(&self, token: &[u8]) -> Result<SaslStep, AuthenticationFailed> {
         let malformed = |what| AuthenticationFailed::malformed(Mechanism::Plain, what);
         let text = std::str::from_utf8(token).map_err(|_| malformed("it is not UTF-8"))?;
-        let parts: Vec<&str> = text.split('\0').collect();
+        // A token may consist of separators, and each part takes 16 bytes.
+        let parts: Vec<&str> = text.splitn(4, '\0').collect();
         let [authorization, user, password] = parts[..] else {
             return Err(malformed("expected three parts"));
         };

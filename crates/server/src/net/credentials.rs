@@ -5,7 +5,7 @@
 use crate::driver::core::PublishedImage;
 use quorate_base::Offset;
 use quorate_config::Secret;
-use quorate_controller::decide::scram::MAX_ITERATIONS;
+use quorate_controller::decide::scram::{MAX_ITERATIONS, SALT_MAX_BYTES};
 use quorate_controller::decide::tokens::token_hmac;
 use quorate_metadata::{Image, ScramCredential, ScramMechanism};
 use quorate_protocol::MetadataRecord;
@@ -27,7 +27,7 @@ pub fn is_password(
         ScramMechanism::Sha256 => Hash::Sha256,
         ScramMechanism::Sha512 => Hash::Sha512,
     };
-    if !(1..=MAX_ITERATIONS).contains(&credential.iterations) {
+    if !(1..=MAX_ITERATIONS).contains(&credential.iterations) || is_too_large(credential) {
         return false;
     }
     let iterations = credential.iterations.unsigned_abs();
@@ -35,6 +35,12 @@ pub fn is_password(
     let secret = ScramSecret::of_salted(hash, &salted, Vec::new(), iterations);
     // The client checks the second key.
     secret.stored_key == credential.stored_key && secret.server_key == credential.server_key
+}
+
+/// Kafka's controller or ZooKeeper may have stored such a credential. Nobody can log in with it here.
+fn is_too_large(credential: &ScramCredential) -> bool {
+    let parts = [&credential.salt, &credential.stored_key, &credential.server_key];
+    parts.iter().any(|it| it.len() > SALT_MAX_BYTES)
 }
 
 /// Reads credentials from the current image.
@@ -172,7 +178,7 @@ impl Credentials for ImageCredentials {
             Hash::Sha512 => ScramMechanism::Sha512,
         };
         let image = self.image();
-        let found = image.scram.get(mechanism, user)?;
+        let found = image.scram.get(mechanism, user).filter(|it| !is_too_large(it))?;
         Some(ScramSecret {
             salt: found.salt.clone(),
             stored_key: found.stored_key.clone(),
@@ -255,6 +261,20 @@ mod tests {
         assert!(credentials.scram(Hash::Sha256, "c").is_some());
         core.send_modify(|it| it.has_caught_up = true);
         assert!(credentials.scram(Hash::Sha256, "c").is_none());
+    }
+
+    #[test]
+    fn login_copies_no_large_salt() {
+        for (bytes, is_known) in [(SALT_MAX_BYTES, true), (SALT_MAX_BYTES + 1, false)] {
+            let (name, salt) = ("c".into(), vec![7; bytes].into());
+            let user = UserScramCredentialRecord { name, mechanism: 1, salt, ..Default::default() };
+            let mut on_disk = LocalCredentials::nothing();
+            keep(&mut on_disk.image, &user.into());
+            let published =
+                PublishedImage { image: Image::empty(), offset: 0, has_caught_up: false };
+            let credentials = ImageCredentials::new(watch::channel(published).1, on_disk, None);
+            assert_eq!(credentials.scram(Hash::Sha256, "c").is_some(), is_known);
+        }
     }
 
     /// The first leader has crashed after its first batch, or within the transaction of the bootstrap records.

@@ -1,17 +1,22 @@
 //! Resolves host names for tasks. [`LookUps`] has the threads that wait for DNS, and limits their number.
 
+use quorate_ops::names::printable;
 use quorate_security::names::{Found, LookUps, Outcome, PATIENCE, ask_system};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
 use tokio::sync::watch;
+
+/// How often the log repeats that DNS does not respond.
+const WARN_AGAIN: Duration = Duration::from_secs(30);
 
 /// Resolves host names. Cheap to clone.
 #[derive(Clone)]
 pub struct Resolver {
     shared: Arc<LookUps<Watched>>,
     patience: Duration,
+    warned_at: Arc<Mutex<Option<Instant>>>,
 }
 
 #[derive(Clone, Default)]
@@ -34,7 +39,11 @@ impl Resolver {
         running_max: usize,
         look_up: impl Fn(&str) -> io::Result<Vec<IpAddr>> + Send + Sync + 'static,
     ) -> Resolver {
-        Resolver { shared: LookUps::new(running_max, look_up), patience: PATIENCE }
+        Resolver {
+            shared: LookUps::new(running_max, look_up),
+            patience: PATIENCE,
+            warned_at: Arc::default(),
+        }
     }
 
     /// For callers that give up after `timeout`, and still need time to connect to a known address.
@@ -51,8 +60,11 @@ impl Resolver {
             Ok(Err(error)) => self.known(host).ok_or(error)?,
             Err(_) => match self.known(host) {
                 Some(known) => known,
-                // Waiting longer is fine, because the caller has its own timeout.
-                None => self.fresh(host).await?,
+                None => {
+                    self.warn_of_silence(host);
+                    // Waiting longer is fine, because the caller has its own timeout.
+                    self.fresh(host).await?
+                }
             },
         };
         Ok(found.into_iter().map(|ip| SocketAddr::new(ip, port)).collect())
@@ -69,6 +81,19 @@ impl Resolver {
         let found = found.map_err(|_| io::Error::other("the look-up ended without a result"))?;
         let found = found.clone().expect("waited for");
         found.map_err(|(kind, why)| io::Error::new(kind, why))
+    }
+
+    /// The caller sees only a timeout, and would blame the host. Logs one line in [`WARN_AGAIN`] for all names.
+    fn warn_of_silence(&self, host: &str) {
+        let mut warned_at = self.warned_at.lock().unwrap_or_else(PoisonError::into_inner);
+        if warned_at.is_none_or(|at| at.elapsed() >= WARN_AGAIN) {
+            *warned_at = Some(Instant::now());
+            tracing::warn!(
+                "DNS does not respond for {}, so this node cannot call it. Repair DNS before you restart any controller: the \
+                 running ones remember their addresses",
+                printable(host)
+            );
+        }
     }
 
     fn known(&self, host: &str) -> Option<Vec<IpAddr>> {
@@ -150,6 +175,21 @@ mod tests {
         silent.store(true, SeqCst);
         let found = tokio::time::timeout(limit, resolver.addresses("two", 1)).await;
         assert_eq!(found.unwrap().unwrap(), known);
+    }
+
+    #[tokio::test]
+    async fn silence_about_a_new_name_is_logged_once() {
+        let (silent, _, resolver) = name_server();
+        let resolver = resolver.within(Duration::from_millis(40));
+        let warned_at = || *resolver.warned_at.lock().unwrap();
+        silent.store(true, SeqCst);
+        let mut times = Vec::new();
+        for name in ["two", "three"] {
+            let call = resolver.addresses(name, 1);
+            assert!(tokio::time::timeout(Duration::from_millis(100), call).await.is_err());
+            times.push(warned_at().expect("it has warned"));
+        }
+        assert_eq!(times[0], times[1]);
     }
 
     #[tokio::test]

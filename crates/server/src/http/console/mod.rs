@@ -4,7 +4,7 @@
 use super::recent_events::{FENCED, SHUTS_DOWN};
 use super::state::HttpState;
 use quorate_controller::explain::{ReassignmentBlocker, reassignment_blockers};
-use quorate_metadata::{Broker, Image, Partition};
+use quorate_metadata::{Broker, Image, Listener, Partition};
 use serde_json::{Value, json};
 
 /// The page: one file that loads nothing from other hosts.
@@ -12,6 +12,8 @@ pub const PAGE: &str = include_str!("page.html");
 
 /// Maximum number of rows of one kind in a response.
 pub const ROWS_MAX: usize = 200;
+/// Maximum number of listeners that are shown for one broker.
+const LISTENERS_MAX: usize = 8;
 /// Maximum number of topics checked for one response. With a filter, few of them may match.
 const LOOKED_AT_MAX: usize = 50_000;
 
@@ -114,16 +116,23 @@ fn broker(state: &HttpState, image: &Image, it: &Broker) -> Value {
         Broker { in_controlled_shutdown: true, .. } => ("shutting down", Some(SHUTS_DOWN)),
         _ => ("active", None),
     };
-    let listeners = it.listeners.iter().map(|it| format!("{}://{}:{}", it.name, it.host, it.port));
     json!({
         "id": it.id,
         "state": broker_state,
         "since_ms": since.and_then(|what| state.history.when_broker(it.id, what)),
         "rack": it.rack.as_ref().map(ToString::to_string),
-        "listeners": listeners.collect::<Vec<_>>(),
+        "listeners": listeners(&it.listeners),
         "replicas": image.topics.count_on_broker(it.id),
         "directories": it.directories.len(),
     })
+}
+
+/// A broker chooses these texts. JSON would make each control character six times as long.
+fn listeners(all: &[Listener]) -> Vec<String> {
+    let shown = |it: &Listener| {
+        format!("{}://{}:{}", it.name, it.host, it.port).replace(char::is_control, "?")
+    };
+    all.iter().take(LISTENERS_MAX).map(shown).collect()
 }
 
 fn named(image: &Image, topic: quorate_base::Uuid, index: i32, partition: &Partition) -> Value {
@@ -145,4 +154,19 @@ fn of_partition(_: &Image, index: i32, it: &Partition) -> Value {
         "adding": it.adding(),
         "removing": it.removing(),
     })
+}
+
+#[cfg(test)]
+#[test]
+fn listeners_of_a_broker_take_little_room() {
+    use quorate_protocol::records::register_broker_record::{BrokerEndpoint, RegisterBrokerRecord};
+    let text = |index: usize| format!("{index}{}", "\u{1}".repeat(250)).into();
+    let endpoint =
+        |index| BrokerEndpoint { name: text(index), host: text(index), ..Default::default() };
+    let record =
+        RegisterBrokerRecord { end_points: (0..60).map(endpoint).collect(), ..Default::default() };
+    let mut image = Image::empty();
+    image.apply(&record.into()).unwrap();
+    let shown = json!(listeners(&image.cluster.brokers().next().unwrap().listeners)).to_string();
+    assert!((4000..5000).contains(&shown.len()), "{} bytes", shown.len());
 }
