@@ -381,6 +381,14 @@ pub fn naming_refused<T>(part: impl FnOnce() -> T) -> (T, Option<String>) {
     (done, REFUSED.take())
 }
 
+/// The authorities that a server names to its clients. An empty list means any. Java refuses a message above 32 KiB, and the lengths
+/// overflow at 64 KiB.
+fn hints(subjects: &[DistinguishedName]) -> &[DistinguishedName] {
+    const BYTES_MAX: usize = 16 * 1024;
+    let bytes: usize = subjects.iter().map(|it| 2 + it.as_ref().len()).sum();
+    if bytes > BYTES_MAX { &[] } else { subjects }
+}
+
 /// Verifies the certificates of clients.
 #[derive(Debug)]
 struct Clients {
@@ -397,7 +405,7 @@ impl ClientCertVerifier for Clients {
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.trust.of_store.root_hint_subjects()
+        hints(self.trust.of_store.root_hint_subjects())
     }
 
     fn verify_client_cert(
@@ -428,6 +436,12 @@ impl ClientCertVerifier for Clients {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn large_trust_store_names_no_authorities() {
+        let subjects = vec![DistinguishedName::from(vec![7; 110]); 700];
+        assert_eq!((hints(&subjects[..100]).len(), hints(&subjects).len()), (100, 0));
+    }
 
     #[test]
     fn common_name_does_not_stand_for_an_address() {
