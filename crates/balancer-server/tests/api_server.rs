@@ -93,13 +93,7 @@ async fn costly_patterns_delay_no_other_read() {
     for stream in &mut waiting {
         stream.write_all(head.as_bytes()).await.expect("sent");
     }
-    let mut metrics = fixture.client.clone();
-    metrics.address = fixture.server.as_ref().and_then(ApiServer::metrics_address);
-    let both_arrived = async {
-        let count = "kafka_cluster_state_request_rate_count 2";
-        while !metrics.send("GET /metrics").await.expect("a response").text.contains(count) {}
-    };
-    timeout(Duration::from_secs(60), both_arrived).await.expect("the requests arrive");
+    wait_for_requests(&fixture, "kafka_cluster_state", 2).await;
     // A single read that has waited could overtake the response to the pattern.
     for _ in 0..10 {
         let load = fixture.client.send("GET /kafkacruisecontrol/load?json=true").await;
@@ -110,10 +104,23 @@ async fn costly_patterns_delay_no_other_read() {
     }
 }
 
+/// Waits until the handler has counted that many requests for the endpoint.
+async fn wait_for_requests(fixture: &Fixture, endpoint: &str, count: u32) {
+    let mut metrics = fixture.client.clone();
+    metrics.address = fixture.server.as_ref().and_then(ApiServer::metrics_address);
+    let line = format!("{endpoint}_request_rate_count {count}");
+    let arrived = async {
+        while !metrics.send("GET /metrics").await.expect("a response").text.contains(&line) {}
+    };
+    timeout(Duration::from_secs(60), arrived).await.expect("the requests arrive");
+}
+
 #[tokio::test]
 async fn reader_stores_no_plan_and_takes_one_place_in_the_queue() {
     use quorate_operations::ClientRequest::{Preview, Propose};
-    let fixture = Fixture::start(settings()).await;
+    let mut settings = settings();
+    settings.metrics = Some(("127.0.0.1".into(), 0));
+    let fixture = Fixture::start(settings).await;
     let names: Vec<String> = (0..2000).map(|it| format!("z{it:0248}")).collect();
     let many = Observation { cluster: cluster(&names), ..observation() };
     fixture.observations.send_replace(Some(Arc::new(many)));
@@ -128,9 +135,12 @@ async fn reader_stores_no_plan_and_takes_one_place_in_the_queue() {
     for stream in &mut readers {
         stream.write_all(head.as_bytes()).await.expect("sent");
     }
-    // The first one polls its plan.
+    wait_for_requests(&fixture, "proposals", 3).await;
+    // The first one polls its plan. Without a limit, the second one would request its own meanwhile.
+    let taken = || fixture.operations.change(|world| world.taken.len());
+    let before = taken();
     let has_polled = async {
-        while fixture.operations.change(|world| world.taken.len()) < 4 {
+        while taken() < before + 4 {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
