@@ -1,7 +1,7 @@
 //! `cargo xtask differential`: sends the same requests to Kafka's controller and to Quorate.
-use crate::steps::{build_program, run, target_directory};
+use crate::steps::{run, target_directory};
 use crate::tools::{self, Purpose};
-use crate::{maven, real_kafka};
+use crate::{maven, real_kafka, test_programs};
 use std::process::Command;
 
 /// What CI runs: the release, the number of seeds (from 1 on) and the operations per seed. The seeds never change, so
@@ -19,7 +19,7 @@ pub fn differential(args: &[&str]) -> Result<(), String> {
     }
     let release = args.iter().position(|it| *it == "--kafka").and_then(|at| args.get(at + 1));
     real_kafka::fetch_kafka(&[release.copied().unwrap_or("4.4.0")])?;
-    run(with_environment(build()?, args))
+    run(with_environment(args)?)
 }
 
 /// Runs the seeds of CI. Stops at the first difference, and prints the request, both responses, and a command to
@@ -28,21 +28,16 @@ pub fn corpus() -> Result<(), String> {
     for (kafka, seeds, ops) in CORPUS {
         println!("{seeds} seeds of {ops} operations against {kafka}");
         let args = ["--kafka", kafka, "--seed", "1", "--seeds", seeds, "--ops", ops];
-        run(with_environment(build()?, &args))?;
+        run(with_environment(&args)?)?;
     }
     Ok(())
 }
 
-/// Builds the program that compares, and the `quorate` that it starts.
-pub fn build() -> Result<Command, String> {
-    real_kafka::build_release()?;
-    Ok(Command::new(build_program("quorate-differential", &[])?))
-}
-
-fn with_environment(mut program: Command, args: &[&str]) -> Command {
-    program.args(args).env("QUORATE_CACHE", maven::cache_dir());
-    if let Ok(target) = target_directory() {
-        program.env("QUORATE_BIN", target.join("release").join("quorate"));
-    }
-    program
+/// The program that compares. It mostly waits for two controllers, so it is not optimized: cargo builds it with the tests.
+fn with_environment(args: &[&str]) -> Result<Command, String> {
+    let quorate = real_kafka::binary_under_test()?;
+    test_programs::build()?;
+    let mut program = Command::new(target_directory()?.join("debug/quorate-differential"));
+    program.args(args).env("QUORATE_CACHE", maven::cache_dir()).env("QUORATE_BIN", quorate);
+    Ok(program)
 }

@@ -1,6 +1,6 @@
 //! A real Kubernetes API without containers. Its programs are built from their published Go modules, or installed from conda-forge.
 use crate::steps::{cargo, run, target_directory};
-use crate::test_programs::{self, Job};
+use crate::test_programs::{self, ALL_FILES, Job};
 use crate::tools::{self, Purpose};
 use crate::{maven, real_kafka};
 use std::fs;
@@ -90,11 +90,11 @@ fn jobs(quorate: &Path) -> Result<Vec<Job>, String> {
                 .env("QUORATE_BIN", quorate)
                 .env("QUORATE_OPERATOR_BIN", &operator)
                 .env("QUORATE_CACHE", maven::cache_dir());
-            jobs.push(Job {
-                name: format!("{}::{test}", program.name),
-                command,
-                runs_alone: false,
-            });
+            let name = match program.name == ALL_FILES {
+                true => test,
+                false => format!("{}::{test}", program.name),
+            };
+            jobs.push(Job { name, command, runs_alone: false });
         }
     }
     Ok(jobs)

@@ -127,14 +127,6 @@ const STEPS: &[Step] = &[
         run: |_| dist::trial::ci(),
     },
     Step {
-        name: "differential-build",
-        what: "the program of the next step is built",
-        is_quick: false,
-        needs_kafka: false,
-        during: Some("interop"),
-        run: |_| differential::build().map(drop),
-    },
-    Step {
         name: "differential",
         what: "Kafka's controller and ours, asked the same",
         is_quick: false,
