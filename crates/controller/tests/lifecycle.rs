@@ -451,22 +451,21 @@ fn raft_request_is_refused_and_logged() {
     assert!(world.told.last().expect("told").1.contains("Fetch"));
 }
 
-/// A salt may be as long as a request.
+/// Each record fits, but not all of them in one append.
 #[test]
-fn oversized_record_fails_only_its_request() {
+fn oversized_change_fails_only_its_request() {
     let mut world = World::active(30);
-    for (bytes, error) in [(9_600_000, ErrorCode::PolicyViolation), (6_400_000, ErrorCode::None)] {
-        let upsertion = alter_user_scram_credentials_request::ScramCredentialUpsertion {
-            name: "alice".into(),
-            mechanism: 1,
-            iterations: 4096,
-            salt: vec![7; bytes].into(),
-            salted_password: vec![7; 32].into(),
-            ..Default::default()
-        };
-        let upsertions = vec![upsertion];
+    let upsertion = |user: usize| alter_user_scram_credentials_request::ScramCredentialUpsertion {
+        name: format!("{user:032000}").into(),
+        mechanism: 1,
+        iterations: 4096,
+        salted_password: vec![7; 32].into(),
+        ..Default::default()
+    };
+    for (users, error) in [(300, ErrorCode::PolicyViolation), (200, ErrorCode::None)] {
+        let upsertions = (0..users).map(upsertion).collect();
         let request = AlterUserScramCredentialsRequest { upsertions, ..Default::default() };
-        assert_eq!(world.ask(request.into()).error_codes(), [error.code()], "{bytes}");
+        assert_eq!(world.ask(request.into()).error_codes(), vec![error.code(); users]);
     }
     assert_eq!(world.appends.len(), 1, "nothing of the first was written");
 }
