@@ -7,7 +7,7 @@ use crate::args::{Parsed, command_config, flag, option, repeated};
 use crate::command_config::client_options;
 use crate::failure::Failure;
 use crate::shadow::arguments::{fresh_uuid, seed, wall_ms};
-use crate::storage_tool::{initial_voters, scram};
+use crate::storage_tool::{check_voter_addresses, initial_voters, scram};
 use crate::{lockout, peers, running_brokers, stale_brokers};
 use clap::Command;
 use quorate_base::{Attempt, NodeId, Offset, Prng, ReplicaKey, utc_text};
@@ -261,7 +261,9 @@ fn new_voters(
     config: &StorageConfig,
     attempt: Attempt,
 ) -> Result<(InitialVoters, bool), Failure> {
-    let voters = match initial_voters(parsed, config)? {
+    let voters = initial_voters(parsed, config)?;
+    check_voter_addresses(&voters)?;
+    let voters = match voters {
         // Its directory's id must be known before the snapshot is written.
         InitialVoters::Standalone { endpoints } => InitialVoters::Explicit(vec![Voter {
             key: ReplicaKey { id: config.node_id, directory_id: Some(fresh_uuid()) },

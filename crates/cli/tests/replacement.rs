@@ -3,10 +3,13 @@
 use crate::quorum::added;
 use crate::support::running::{Running, alone, spawn};
 use crate::support::{Answer, Node, decides, quorate, wait_for};
-use quorate_storage::COMMITTED;
+use quorate_inspect::{InspectOptions, inspect};
+use quorate_storage::{COMMITTED, FileDisk, MetaProperties};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
+
+const SEGMENT: &str = "__cluster_metadata-0/00000000000000000000.log";
 
 fn dry_run(node: &Node, quorum: &Running, more: &[&str]) -> Answer {
     let line = ["quorum", "replace-controller", "-b", &quorum.address, "-c", &node.file()];
@@ -20,6 +23,14 @@ fn copy(from: &Path, to: &Path) {
 fn recover(node: &Node) {
     let dir = node.dir().display().to_string();
     quorate(&["recover", &dir, "--no-probe", "--execute", "--accept-loss"]).assert_out(0, "");
+}
+
+/// Flips a bit in the first batch.
+fn damage(node: &Node) {
+    let segment = node.dir().join(SEGMENT);
+    let mut bytes = fs::read(&segment).unwrap();
+    bytes[70] ^= 1;
+    fs::write(&segment, bytes).unwrap();
 }
 
 /// Stops a controller, calls `meanwhile`, and starts it again.
@@ -44,6 +55,12 @@ fn old_copy_of_the_first_voter_is_replaced() {
     copy(&old, &node.dir());
     let leader = wait_for("another one leads", || others.iter().find(|it| decides(&it.address)));
     dry_run(&node, leader, &[]).assert_out(0, "when this node was the only voter");
+    // The quorum no longer knows this directory, as after an earlier replacement.
+    let meta = MetaProperties::load(&FileDisk, &node.dir()).unwrap().unwrap();
+    let directory = format!("--directory-id={}", meta.directory_id.unwrap());
+    let remove = ["quorum", "-b", &leader.address, "remove-controller", "--id=1", &directory];
+    wait_for("it is removed", || (quorate(&remove).exit_code == 0).then_some(()));
+    dry_run(&node, leader, &[]).assert_out(0, "when this node was the only voter");
 }
 
 /// A damaged node is the one that a recovery leaves out. It does not start, so it has never refused the new leader.
@@ -52,12 +69,44 @@ fn damaged_log_from_before_a_recovery_may_be_the_last_copy() {
     let first = alone(&[]);
     let (node, _) = added(&first, 2).stop();
     let first = restarted(first, recover);
-    let segment = node.dir().join("__cluster_metadata-0/00000000000000000000.log");
-    let mut bytes = fs::read(&segment).unwrap();
-    bytes[70] ^= 1;
-    fs::write(&segment, bytes).unwrap();
-    dry_run(&node, &first, &[]).assert_err(3, "its log cannot be read to the end");
+    damage(&node);
+    dry_run(&node, &first, &[]).assert_err(3, "recovered or restored without the other");
     dry_run(&node, &first, &["--accept-loss"]).assert_out(0, "make controller 2 a voter");
+    fs::remove_file(node.dir().join(SEGMENT)).unwrap();
+    dry_run(&node, &first, &[]).assert_out(0, "make controller 2 a voter");
+}
+
+#[test]
+fn damaged_log_next_to_an_old_copy_may_be_the_last_copy() {
+    let saved = tempfile::tempdir().unwrap();
+    let old = saved.path().join("old");
+    let first = alone(&[]);
+    let observer = first.observer(2);
+    let mut admin = quorate_client::Admin::connect(&first.address).unwrap();
+    wait_for("it is registered", || admin.describe_cluster(2).unwrap().brokers.get(1).map(drop));
+    let (address, (second, _)) = (observer.address.clone(), observer.stop());
+    let first = restarted(first, |node| copy(&node.dir(), &old));
+    // The old copy's first start will not reach this epoch.
+    let first = restarted(first, |_| ());
+    (0..200).for_each(|it| first.set_for_brokers("", "log.retention.ms", &format!("86400{it:03}")));
+    let observer = spawn(second, address);
+    observer.await_ready();
+    let has_all = || {
+        let mark = inspect(&InspectOptions::of(observer.node.dir())).committed;
+        mark.filter(|it| it.offset > 200)
+    };
+    wait_for("it has saved that they are committed", has_all);
+    let (second, _) = observer.stop();
+    damage(&second);
+    dry_run(&second, &first, &[]).assert_out(0, "make controller 2 a voter");
+    let first = restarted(first, |node| {
+        fs::remove_dir_all(node.dir()).unwrap();
+        copy(&old, &node.dir());
+    });
+    dry_run(&second, &first, &[]).assert_err(3, "the quorum lacks records that are committed");
+    // Now it has reached that epoch, with fewer records.
+    let first = restarted(first, |_| ());
+    dry_run(&second, &first, &[]).assert_err(3, "the quorum lacks records that are committed");
 }
 
 /// The saved committed offset lags by up to a second, so a crash hides that the last changes were acknowledged.

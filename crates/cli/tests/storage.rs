@@ -118,6 +118,21 @@ fn second_format_keeps_no_voters_of_the_first() {
     assert!(!first_voters.exists());
 }
 
+/// A container may repeat its format at each start, with arguments that an earlier release has accepted.
+#[test]
+fn unusable_values_are_refused_only_if_they_would_be_written() {
+    let voter = |host| format!("--initial-controllers=1@{host}:9093:K90IZ-0DRNazJ49kCZ1EMQ");
+    let (good, empty) = (voter("localhost"), "--add-scram=SCRAM-SHA-256=[name=a,password=]");
+    let (any, any_v6) = (voter("0.0.0.0"), voter("[0:0:0:0:0:0:0:0]"));
+    let formatted = Node::standalone(1);
+    for flags in [&[&*any][..], &[&*any_v6], &[&*good, empty]] {
+        let flags = [flags, &["--ignore-formatted"]].concat();
+        assert_eq!(format(&Node::dynamic(1), &flags).exit_code, 2, "{flags:?}");
+        let again = ["storage", "format", "-t", "cluster-A", "-c", &formatted.file()];
+        quorate(&[&again[..], &flags].concat()).assert_out(0, "");
+    }
+}
+
 #[test]
 fn a_static_quorum_is_formatted_without_flags() {
     let node = Node::fixed(1);

@@ -158,6 +158,17 @@ pub fn compare_with_quorum(
     search(|| Marks::of(log), ends, |place| read_at(place, log, options, deadline))
 }
 
+/// Whether the quorum's log lacks the last record that is committed in a directory. That needs no batch, so it works for a damaged log.
+/// False if the leader has only a snapshot of that place.
+pub fn quorum_lacks_committed(
+    found: &Inspection,
+    options: &LiveOptions,
+    deadline: Instant,
+) -> Result<bool, NotCompared> {
+    let Some(committed) = found.committed.filter(|it| it.offset > 0) else { return Ok(false) };
+    Ok(matches!(read_at(committed, &found.log, options, deadline)?, Found::CommonEnd(_)))
+}
+
 /// Where a log begins, up to where it is committed, and where it or its snapshot ends.
 #[derive(Clone, Copy)]
 struct Ends {

@@ -106,7 +106,9 @@ impl Rejoining {
 
     /// Whether the log lists only this node, although another one leads. The only voter follows nobody.
     fn would_lead_alone(&self, found: &Inspection) -> bool {
-        self.is_known
+        // A static voter takes the voters from its configuration, whatever its log says.
+        let mut keys = found.log.voters.iter().flat_map(|it| &it.voters).map(|it| it.key);
+        found.meta().is_some_and(|meta| keys.any(|it| it.directory_id == meta.directory_id))
             && self.leader.is_some_and(|it| it.id != self.id)
             && votes_alone(found, self.id)
     }

@@ -41,6 +41,7 @@ pub fn run(args: &Parsed) -> Result<(), Failure> {
     lost_properties::refuse(&config, cluster_id)?;
     let is_formatted = MetaProperties::load(&FileDisk, &config.metadata_dir)?.is_some();
     if !is_formatted && voters != InitialVoters::None {
+        check_voter_addresses(&voters)?;
         config.combined.iter().try_for_each(combined::check_new_cluster)?;
     }
     let replaces_disk = !is_formatted
@@ -56,7 +57,13 @@ pub fn run(args: &Parsed) -> Result<(), Failure> {
     let mut records = levels.records();
     let mut credentials = Vec::new();
     for argument in args.values("add-scram") {
-        let record = scram::credential(argument, random::fill).map_err(Failure::usage)?;
+        let record = match scram::credential(argument, random::fill) {
+            Err(why) if is_formatted && args.has("ignore-formatted") => {
+                eprintln!("WARNING: {why}");
+                continue;
+            }
+            result => result.map_err(Failure::usage)?,
+        };
         if !levels.metadata_version.supports_scram() {
             let why = "SCRAM is only supported in metadata.version 3.5-IV2 or later.";
             return Err(Failure::usage(why));
@@ -280,6 +287,19 @@ pub fn initial_voters(args: &Parsed, config: &StorageConfig) -> Result<InitialVo
     Ok(InitialVoters::None)
 }
 
+/// Refuses initial voters that no other node could call. A script that repeats its format at each start must not fail for that.
+pub fn check_voter_addresses(voters: &InitialVoters) -> Result<(), Failure> {
+    let InitialVoters::Explicit(voters) = voters else { return Ok(()) };
+    match voters.iter().find(|voter| voter.endpoints.iter().any(|it| is_all_interfaces(&it.host))) {
+        Some(voter) => Err(Failure::usage(format!(
+            "Initial controller {} has the address of all interfaces, so no other node can connect to it. Use a name or an \
+             address of its machine.",
+            voter.key.id
+        ))),
+        None => Ok(()),
+    }
+}
+
 fn own_endpoint(config: &StorageConfig) -> Result<VoterEndpoint, Failure> {
     if !config.is_controller {
         return Err(Failure::usage("You can only use --standalone on a controller."));
@@ -306,11 +326,6 @@ fn parse_voters(list: &str, listener: &str) -> Result<Vec<Voter>, Failure> {
                  0@example.com:8082:JEXY6aqzQY-32P5TStzaFg"
             ))
         })?;
-        if voter.endpoints.iter().any(|it| is_all_interfaces(&it.host)) {
-            return Err(Failure::usage(format!(
-                "No other node can connect to the initial controller \"{text}\". Use a name or an address of its machine."
-            )));
-        }
         if voters.iter().any(|other| other.key.id == voter.key.id) {
             let id = voter.key.id;
             return Err(Failure::usage(format!("Initial controller {id} is there twice.")));
@@ -355,8 +370,6 @@ mod tests {
             "1@localhost:1:short",
             "1@localhost:1:AAAAAAAAAAAAAAAAAAAAAA",
             &format!("{one},{one}"),
-            &one.replace("localhost", "0.0.0.0"),
-            &one.replace("localhost", "[0:0:0:0:0:0:0:0]"),
             &one.replace("localhost", &"h".repeat(40_000)),
         ] {
             assert_eq!(parse_voters(bad, "CONTROLLER").unwrap_err().exit_code, 2, "{bad}");

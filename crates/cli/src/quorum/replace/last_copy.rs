@@ -8,7 +8,9 @@ use crate::failure::Failure;
 use crate::quorum::leader::ANSWER_MS;
 use quorate_base::{Epoch, RESTORE_EPOCH_MARGIN};
 use quorate_client::{LiveError, LiveImage, LiveOptions, Quorum};
-use quorate_inspect::{Inspection, NotCompared, Relation, compare_with_quorum};
+use quorate_inspect::{
+    Inspection, NotCompared, Relation, compare_with_quorum, quorum_lacks_committed,
+};
 use quorate_metadata::Image;
 use quorate_ops::ObservedQuorum;
 use quorate_ops::changes::quota_key;
@@ -33,20 +35,6 @@ pub(super) fn check_nothing_is_lost(
     let has_refused = found.has_refused_leader();
     let may_be_left_out = has_refused || is_across_a_recovery(found, view.leader_epoch);
     let read = found.log.image.as_ref();
-    if may_be_left_out && read.map_or(0, |it| it.at.offset) < found.committed_end() {
-        let why = match has_refused {
-            true => "its controller has refused the quorum's log",
-            false => "it or the quorum was recovered or restored without the other",
-        };
-        return Err(refused(format!(
-            "{dir} may be the last copy of some metadata: {why}, and its log cannot be read to the end. {DECIDE}"
-        )));
-    }
-    let Some(own) = read.map(|it| &it.image) else { return Ok(()) };
-    let was_used = own.cluster.brokers().next().is_some();
-    if !was_used && only_in(own, &Image::empty()).is_empty() {
-        return Ok(());
-    }
     let unchecked = |failure: Failure| Failure {
         message: format!(
             "{}\nSo it is not known whether {dir} has metadata that the quorum lacks. To go on anyway, add --accept-loss",
@@ -54,7 +42,29 @@ pub(super) fn check_nothing_is_lost(
         ),
         ..failure
     };
-    let relation = match of_other_cluster(&local.metadata, &view.cluster_id) {
+    let is_of_other_cluster = of_other_cluster(&local.metadata, &view.cluster_id);
+    if read.map_or(0, |it| it.at.offset) < found.committed_end() && has_any_records(found) {
+        let why = if has_refused {
+            Some("its controller has refused the quorum's log")
+        } else if may_be_left_out {
+            Some("it or the quorum was recovered or restored without the other")
+        } else {
+            let lacks =
+                !is_of_other_cluster && lacks_committed(quorum, view, found).map_err(unchecked)?;
+            lacks.then_some("the quorum lacks records that are committed there")
+        };
+        if let Some(why) = why {
+            return Err(refused(format!(
+                "{dir} may be the last copy of some metadata: {why}, and its log cannot be read to the end. {DECIDE}"
+            )));
+        }
+    }
+    let Some(own) = read.map(|it| &it.image) else { return Ok(()) };
+    let was_used = own.cluster.brokers().next().is_some();
+    if !was_used && only_in(own, &Image::empty()).is_empty() {
+        return Ok(());
+    }
+    let relation = match is_of_other_cluster {
         true => Relation::Different(found.log_end()),
         false => compare_with(quorum, found).map_err(unchecked)?,
     };
@@ -77,6 +87,12 @@ pub(super) fn check_nothing_is_lost(
         "{dir} may be the last copy of changes that the quorum lacks:\n  {}\nThe quorum may also have changed these itself since. {DECIDE}",
         lines.join("\n  ")
     )))
+}
+
+/// False if the files of the log were deleted. Damaged ones count.
+fn has_any_records(found: &Inspection) -> bool {
+    let log = &found.log;
+    log.segments.iter().any(|it| it.bytes > 0) || log.snapshots.iter().any(|it| it.id.offset > 0)
 }
 
 /// Whether a recovery or a restore lies between this log and the leader's. Damage may hide the log's last epochs.
@@ -147,10 +163,27 @@ fn lines<const N: usize>(kinds: [(&str, BTreeSet<String>); N]) -> Vec<String> {
 /// Looks for the end of a log in that of the quorum.
 pub(super) fn compare_with(quorum: &Quorum, found: &Inspection) -> Result<Relation, Failure> {
     let deadline = Instant::now() + ELECTION_MAX;
-    compare_with_quorum(found, &as_observer(quorum), deadline).map_err(|error| match error {
+    compare_with_quorum(found, &as_observer(quorum), deadline).map_err(not_compared)
+}
+
+fn lacks_committed(
+    quorum: &Quorum,
+    view: &ObservedQuorum,
+    found: &Inspection,
+) -> Result<bool, Failure> {
+    // A leader does not respond to a fetch in a later epoch than its own.
+    if found.committed.is_some_and(|it| it.epoch > view.leader_epoch) {
+        return Ok(true);
+    }
+    let deadline = Instant::now() + ELECTION_MAX;
+    quorum_lacks_committed(found, &as_observer(quorum), deadline).map_err(not_compared)
+}
+
+fn not_compared(error: NotCompared) -> Failure {
+    match error {
         NotCompared::Refused(error) => error.into(),
         NotCompared::NoLeader(_) => Failure::failed(error.to_string()),
-    })
+    }
 }
 
 /// Reads the quorum's metadata. While records arrive, that may take the command's whole timeout.
