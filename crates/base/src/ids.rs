@@ -143,7 +143,7 @@ pub struct CommittedMark {
     /// The voters with their directories, as a leader of the same quorum named them last. An observer that knows no directories
     /// yet lists their ids.
     pub voters: Vec<ReplicaKey>,
-    /// The epoch of a leader after a recovery whose log lacks committed records of this node.
+    /// The epoch of a recovery that has left this node out. It stays until a record of the recovered log is committed here.
     pub refused_recovery: Option<Epoch>,
     /// The epoch of a leader of the same quorum whose log lacked committed records of this node: the quorum has lost
     /// them, even if later leaders' logs no longer show it.

@@ -6,7 +6,7 @@
 use super::directory::{Directories, of_other_cluster, refused};
 use crate::failure::Failure;
 use crate::quorum::leader::ANSWER_MS;
-use quorate_base::{Epoch, RESTORE_EPOCH_MARGIN};
+use quorate_base::{Epoch, Offset, RESTORE_EPOCH_MARGIN};
 use quorate_client::{LiveError, LiveImage, LiveOptions, Quorum};
 use quorate_inspect::{
     Inspection, NotCompared, Relation, compare_with_quorum, quorum_lacks_committed,
@@ -68,12 +68,11 @@ pub(super) fn check_nothing_is_lost(
         true => Relation::Different(found.log_end()),
         false => compare_with(quorum, found).map_err(unchecked)?,
     };
-    let has_other_commits = match relation {
-        Relation::Copies => return Ok(()),
-        Relation::Different(_) => true,
-        Relation::Diverged(at) => at < found.committed_end() || may_be_left_out,
-        Relation::Incomparable => may_be_left_out,
-    };
+    if relation == Relation::Copies {
+        return Ok(());
+    }
+    let has_other_commits =
+        may_have_other_commits(relation, found.committed_end(), may_be_left_out);
     let live = live_image(quorum).map_err(unchecked)?;
     let mut lines = only_in(own, live.image());
     // Next to a log that is only old, or that no broker has used, these would be the quorum's own changes.
@@ -87,6 +86,16 @@ pub(super) fn check_nothing_is_lost(
         "{dir} may be the last copy of changes that the quorum lacks:\n  {}\nThe quorum may also have changed these itself since. {DECIDE}",
         lines.join("\n  ")
     )))
+}
+
+/// Whether the log may have committed records that the quorum lacks. The saved offset, `committed`, lags by up to a second.
+fn may_have_other_commits(relation: Relation, committed: Offset, may_be_left_out: bool) -> bool {
+    match relation {
+        Relation::Copies => false,
+        Relation::Different(_) => true,
+        Relation::Diverged(at) => at < committed || may_be_left_out,
+        Relation::Incomparable => may_be_left_out,
+    }
 }
 
 /// False if the files of the log were deleted. Damaged ones count.
@@ -271,4 +280,11 @@ fn names_other_features_and_tokens() {
     ];
     assert_eq!(other_differences(&own, &Image::empty()), lines);
     assert_eq!(other_differences(&Image::empty(), &own), lines);
+}
+
+#[cfg(test)]
+#[test]
+fn records_after_the_saved_offset_count_only_after_a_recovery() {
+    let counts = |at, is_left_out| may_have_other_commits(Relation::Diverged(at), 10, is_left_out);
+    assert_eq!([counts(9, false), counts(10, false), counts(10, true)], [true, false, true]);
 }
