@@ -35,6 +35,28 @@ const DRILLS_ONLY: [&str; 24] = [
     "brokers_with_a_snapshot_of_the_lost_part",
 ];
 
+/// Variants of features that CI tries with one or two other tests. Each starts several JVMs. Run them with `cargo xtask drills FILTER` when
+/// you change that feature.
+const VARIANTS: [&str; 17] = [
+    "backup::kafkas_restored",
+    "balancer_demote::",
+    "balancer_disagreement::balancer_names_setting",
+    "balancer_disagreement::balancer_only_plans",
+    "balancer_failures::",
+    "balancer_heals::",
+    "balancer_in_quorum::quorate_follower",
+    "balancer_secured::",
+    "controller_restarts::a_directory_goes_to_a_java_controller",
+    "guide::new_broker_is_filled",
+    "migrate_zk_check::each_phase",
+    "migrate_zk_quorum::",
+    "recover::two_of_three_directories_of_kafka_3_9",
+    "shadow::nothing_diverges",
+    "verify_repair::planted_damage",
+    "verify_schedule::",
+    "verify_under_load::",
+];
+
 /// Tests that compare a time with a limit, and need the processors for it. Nothing else runs next to them.
 const ALONE: [&str; 2] = ["balancer_large::", "own_changes::"];
 
@@ -75,22 +97,23 @@ pub const QUICK_VERSIONS: [&str; 2] = ["4.3.0", "4.4.0"];
 /// Runs this step of `cargo xtask test`.
 pub fn ci(size: Size) -> Result<(), String> {
     if size == Size::All {
-        println!("left to `cargo xtask drills`: tests named like {DRILLS_ONLY:?}");
+        println!("left to `cargo xtask drills`: tests named like {DRILLS_ONLY:?} and {VARIANTS:?}");
     }
     let jobs = jobs(size, |test| match size {
         Size::Quick => starts_with_any(test, &QUICK),
-        Size::All => !DRILLS_ONLY.iter().any(|name| test.contains(name)),
+        Size::All => !is_left_to_drills(test),
     })?;
     test_programs::run(jobs, AT_ONCE, "interop")
 }
 
-/// Runs all tests of quorums for twenty rounds, where CI runs only a few, and also all login tests.
+/// Runs all tests of quorums for twenty rounds, where CI runs only a few, and all tests that CI leaves out.
 pub fn drills(filters: &[&str]) -> Result<(), String> {
     tools::check(Purpose::Tests, false)?;
     real_kafka::fetch_kafka(&maven::INTEROP_VERSIONS)?;
     real_kafka::fetch_kafka(&maven::DRILL_VERSIONS)?;
+    let is_drill = |test: &str| starts_with_any(test, &DRILLS) || is_left_to_drills(test);
     let is_wanted = |test: &str| filters.is_empty() || filters.iter().any(|it| test.contains(it));
-    let mut jobs = jobs(Size::All, |test| starts_with_any(test, &DRILLS) && is_wanted(test))?;
+    let mut jobs = jobs(Size::All, |test| is_drill(test) && is_wanted(test))?;
     for job in &mut jobs {
         job.command.env("QUORATE_DRILL_ROUNDS", "20");
     }
@@ -123,6 +146,10 @@ fn jobs(size: Size, is_chosen: impl Fn(&str) -> bool) -> Result<Vec<Job>, String
 /// Whether this is the program with the tests that start Kafka.
 pub fn needs_kafka(program: &TestProgram) -> bool {
     program.is_in("interop") && program.name == ALL_FILES
+}
+
+fn is_left_to_drills(test: &str) -> bool {
+    DRILLS_ONLY.iter().any(|name| test.contains(name)) || starts_with_any(test, &VARIANTS)
 }
 
 fn starts_with_any(test: &str, prefixes: &[&str]) -> bool {

@@ -40,7 +40,8 @@ usage: cargo xtask TASK
                           these steps as CI runs them; `test --list` names them
   demo and test with --install
                           also install the tools that are missing
-  drills [FILTER]...      all quorum tests with real Kafka, 20 rounds each; FILTER picks some
+  drills [FILTER]...      all quorum tests with real Kafka, 20 rounds each, and those that CI leaves out;
+                          FILTER picks some
   bench [SCENARIO]... [--record] [--check]
                           Quorate and Apache Kafka in turn: storm, departures, create, churn, failover,
                           scaling; --record writes docs/benchmarks.md, --check names what became slower;

@@ -12,6 +12,9 @@ const QUICK_SEEDS: u64 = 200;
 
 const MUTANTS: &str = "quorate-sim/mutants";
 
+/// The tests with the seeds that once failed. Without optimization, they would take ten times as long.
+pub const OLD_SEEDS: &str = "slice";
+
 /// Runs the simulator with its own arguments (`--seeds N`, `--start-seed S`, ...).
 pub fn sim(args: &[&str]) -> Result<(), String> {
     // The planted bugs are only compiled in on request.
@@ -24,7 +27,7 @@ pub fn sim(args: &[&str]) -> Result<(), String> {
 /// Runs this step of `cargo xtask test`. CI also checks that the simulator still finds each planted bug.
 pub fn ci(size: Size) -> Result<(), String> {
     let mut known_bugs = cargo(&["test", "--release", "--workspace", "--test", "known_bugs"]);
-    known_bugs.args(["--features", MUTANTS]);
+    known_bugs.args(["--test", OLD_SEEDS, "--features", MUTANTS]);
     let (seeds, program) = match size {
         Size::Quick => (QUICK_SEEDS, build_program("quorate-sim", &[])?),
         Size::All => {

@@ -73,7 +73,7 @@ const STEPS: &[Step] = &[
     Step {
         name: "searches",
         what: "tests without Kafka that try very many cases",
-        is_quick: true,
+        is_quick: false,
         needs_kafka: false,
         during: Some("interop"),
         run: |_| without_kafka("searches", |file| SEARCHES.contains(&file)),
@@ -289,20 +289,21 @@ const UNIT_TESTS_AT_ONCE: usize = 2;
 const UNIT_TESTS_ALONE: [&str; 1] = ["server::handshakes"];
 
 /// Files of tests that compute for a long time, and pass however long that takes.
-const SEARCHES: [&str; 8] = [
+const SEARCHES: [&str; 7] = [
     "fuzz::file_mistakes",
     "zk-migration::search",
     "operations::search",
-    "sim::slice",
     "fuzz::mutants",
     "fuzz::replay",
     "balancer::properties",
     "reconciler::search",
 ];
 
-/// Runs the chosen files of tests. The tests with Kafka or Kubernetes are later steps.
+/// Runs the chosen files of tests. The tests with Kafka or Kubernetes, and those of the simulator, are later steps.
 fn without_kafka(step: &str, is_chosen: fn(&str) -> bool) -> Result<(), String> {
-    let is_unit = |it: &TestProgram| !interop::needs_kafka(it) && !it.is_in("kube-tests");
+    let is_unit = |it: &TestProgram| {
+        !interop::needs_kafka(it) && !it.is_in("kube-tests") && it.name != sim::OLD_SEEDS
+    };
     let mut jobs = Vec::new();
     for program in test_programs::build()?.into_iter().filter(is_unit) {
         let package = program.folder.file_name().unwrap_or_default().to_string_lossy();
