@@ -67,7 +67,7 @@ pub type Epoch = i32;
 /// A record offset in the metadata log. An *end* offset is one past the last record.
 pub type Offset = i64;
 
-/// How far `quorate recover` raises the epoch above the highest one seen. The voters that are gone may have held
+/// How far `recover` and `restore` raise the epoch above the highest one seen. The voters that are gone may have held
 /// elections that no remaining node knows of. Each election raises the epoch by one. Even a quorum that fails to elect
 /// a leader for an hour holds fewer elections than this.
 pub const RECOVERY_EPOCH_MARGIN: Epoch = 10_000;
@@ -77,8 +77,8 @@ pub const RECOVERY_EPOCH_MARGIN: Epoch = 10_000;
 /// a gap as well.
 pub const RECOVERY_EPOCH_GAP: Epoch = RECOVERY_EPOCH_MARGIN / 2;
 
-/// How far a restored backup (`quorate restore`) begins above the epoch of its last record.
-pub const RESTORE_EPOCH_MARGIN: Epoch = 1_000;
+/// A restored backup begins at least this far above the epoch of its last record. Earlier releases left only this gap.
+pub const RESTORE_EPOCH_GAP: Epoch = 1_000;
 
 /// How far a restored backup begins above the offset of its last record. No log grows that far while a node is offline,
 /// so a gap of this size indicates a restored backup.

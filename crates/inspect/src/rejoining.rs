@@ -3,7 +3,7 @@
 use crate::Finding;
 use crate::finding::Kind;
 use crate::{Inspection, Relation, voter_ids};
-use quorate_base::{Epoch, NodeId, RECOVERY_EPOCH_GAP, RESTORE_EPOCH_MARGIN, ReplicaKey};
+use quorate_base::{Epoch, NodeId, RECOVERY_EPOCH_GAP, RESTORE_EPOCH_GAP, ReplicaKey};
 use quorate_storage::{BOOTSTRAP_CHECKPOINT, PARTITION_METADATA, QUORUM_STATE, VOTE};
 
 /// A controller that will become a voter again, and the quorum that it joins.
@@ -142,7 +142,7 @@ impl Rejoining {
 
     /// Why the node would refuse the leader, if the quorum has been recovered or restored since the last record of this log.
     fn before_recovery(&self, found: &Inspection) -> Option<&'static str> {
-        (self.leader_epoch.saturating_sub(found.log_end().epoch) >= RESTORE_EPOCH_MARGIN)
+        (self.leader_epoch.saturating_sub(found.log_end().epoch) >= RESTORE_EPOCH_GAP)
             .then_some("holds committed changes from before the quorum was recovered or restored")
     }
 }
@@ -216,7 +216,7 @@ fn log_from_before_a_recovery_is_set_aside_although_it_fits() {
     let end = quorate_base::OffsetAndEpoch { offset: 9, epoch: 2 };
     let mut found = Inspection { committed: Some(end), ..Inspection::default() };
     found.log.end = end;
-    for (leader_epoch, is_set_aside) in [(3, false), (2 + RESTORE_EPOCH_MARGIN, true)] {
+    for (leader_epoch, is_set_aside) in [(3, false), (2 + RESTORE_EPOCH_GAP, true)] {
         let node = Rejoining { id: NodeId(1), is_known: false, leader: None, leader_epoch };
         let why = node.why_set_aside(&found, || Ok::<_, ()>(Relation::Copies)).unwrap();
         assert_eq!(why.is_some(), is_set_aside);
@@ -229,7 +229,7 @@ fn uncommitted_records_are_set_aside_only_after_a_recovery() {
     let end = quorate_base::OffsetAndEpoch { offset: 9, epoch: 2 };
     let mut found = Inspection { committed: Some(end), ..Inspection::default() };
     found.log.end = quorate_base::OffsetAndEpoch { offset: 12, epoch: 2 };
-    for (leader_epoch, is_set_aside) in [(3, false), (2 + RESTORE_EPOCH_MARGIN, true)] {
+    for (leader_epoch, is_set_aside) in [(3, false), (2 + RESTORE_EPOCH_GAP, true)] {
         let node = Rejoining { id: NodeId(1), is_known: true, leader: None, leader_epoch };
         let why = node.why_set_aside(&found, || Ok::<_, ()>(Relation::Diverged(9))).unwrap();
         assert_eq!(why.is_some(), is_set_aside);

@@ -112,6 +112,8 @@ pub enum Mutant {
     IgnoresToldRecovery,
     /// Former voters keep their quorum if the recovered node has a new disk.
     OverlooksRecoveredDisk,
+    /// A former voter tells the epoch of the recovery to the others, which do not know of the recovery.
+    PassesRecoveredEpochOn,
     /// A former voter may be elected again once it has accepted the recovered leader, before it has any of its records.
     ForgetsRecoveryEarly,
     /// Voters that were recovered together elect a leader without a look for the earlier voters.

@@ -3,6 +3,7 @@
 use crate::RpcFailure::{Disconnected, Refused, Timeout, Unreachable};
 use crate::peers::{Outstanding, Purpose};
 use crate::raft::{Cx, Raft};
+use crate::trusted_responses::RecoveryNews;
 use crate::{Action, LogLevel, PeerResponse, RpcFailure, RpcId};
 use quorate_base::Incident;
 use quorate_protocol::ErrorCode;
@@ -22,7 +23,6 @@ impl Raft {
         self.peers.note_response(&call.to, responded);
         self.note_last_response(&call, &result);
         let recovery = result.as_ref().ok().and_then(|it| self.note_trusted_response(&call.to, it));
-        let has_hint = result.as_ref().is_ok_and(|it| self.hints_at_recovery(&call.to, it));
         if result.as_ref().is_err_and(|it| *it != RpcFailure::UnsupportedVersion) {
             self.as_follower().was_out_of_reach(call.to.node);
         }
@@ -63,9 +63,9 @@ impl Raft {
                 self.as_leader().handle_own_address_response(cx, &call, &result)
             }
         }
-        if let Some(recovery) = recovery {
-            self.save_told_recovery(cx, recovery);
-        } else if has_hint {
+        self.save_told_recovery(cx);
+        self.told_recovery = None;
+        if recovery == Some(RecoveryNews::Hint) {
             self.ask_for_recovery(cx, call.to);
         }
     }

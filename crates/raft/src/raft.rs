@@ -100,6 +100,8 @@ pub struct Raft {
     pub(crate) refused_leader_to_ask: Option<crate::lost_by_quorum::RefusedLeader>,
     /// The host and port of the last leader that was named at a known address (`trusted_responses.rs`).
     pub(crate) named_leader_at: Option<(String, i32)>,
+    /// The recovery that has left this voter out, while the response that tells it is handled.
+    pub(crate) told_recovery: Option<Epoch>,
     /// The leader that this observer refused last, its epoch, and when to try it again.
     pub(crate) refused_leader: Option<(NodeId, Epoch, Time)>,
     /// How the other controllers respond while there is no leader.
@@ -213,6 +215,7 @@ impl Raft {
             refused_in_epoch: None,
             refused_leader_to_ask: None,
             named_leader_at: None,
+            told_recovery: None,
             leaderless: crate::leaderless::Leaderless::default(),
             clock: crate::clock_difference::ClockDifference::default(),
             lone_voter: LoneVoter::default(),

@@ -18,7 +18,7 @@ use crate::mutant::mutated;
 use crate::raft::{Cx, Raft};
 use crate::role::RoleState;
 use bytes::{BufMut, Bytes, BytesMut};
-use quorate_base::{Epoch, RECOVERY_EPOCH_GAP, RESTORE_EPOCH_MARGIN, epoch_limit};
+use quorate_base::{Epoch, RECOVERY_EPOCH_GAP, RESTORE_EPOCH_GAP, epoch_limit};
 use quorate_protocol::UnknownTags;
 use quorate_protocol::messages::describe_quorum_response::PartitionData;
 use quorate_protocol::own_tags::LAST_RECOVERY;
@@ -59,7 +59,7 @@ impl Raft {
     /// Whether the epoch that another node has reported can be that of a recovery after this log's last record. A node without a saved
     /// value reports the epoch of its first start.
     pub(crate) fn may_be_later_recovery(&self, told: Epoch) -> bool {
-        told >= RESTORE_EPOCH_MARGIN && told > self.log.last_epoch()
+        told >= RESTORE_EPOCH_GAP && told > self.log.last_epoch()
     }
 
     /// Whether the leader has named such a recovery. For Kafka's leader, this replica only assumes one, in the leader's own epoch.
@@ -78,10 +78,18 @@ impl Raft {
     pub(crate) fn hides_recovery_from(&self, epoch: Epoch) -> bool {
         let has_leader =
             self.is_leader() || matches!(&self.role, RoleState::Follower(it) if it.has_fetched);
-        !has_leader
-            && epoch > 0
+        let is_too_early = !has_leader
             && self.was_recovered_since(epoch)
-            && !mutated!(self, LeaksRecoveredEpoch | ElectsRestoredLog)
+            && !mutated!(self, LeaksRecoveredEpoch | ElectsRestoredLog);
+        epoch > 0 && (is_too_early || self.would_lift_former_voter(epoch))
+    }
+
+    /// A voter that a recovery has left out has that recovery's epoch, but nothing to show for it. Three of five former voters could
+    /// take the epoch from it, and keep a second quorum for good.
+    fn would_lift_former_voter(&self, epoch: Epoch) -> bool {
+        self.is_left_behind_by_recovery()
+            && self.epoch.saturating_sub(epoch) >= RECOVERY_EPOCH_GAP
+            && !mutated!(self, PassesRecoveredEpochOn)
     }
 
     /// Whether this quorum was recovered after that epoch.

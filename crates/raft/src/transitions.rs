@@ -83,6 +83,7 @@ impl Raft {
         {
             cx.push(Action::DiscardSnapshot { id: download.id });
         }
+        self.save_told_recovery(cx);
         self.persist(cx);
         if let RoleState::Leader(leader) = old {
             cx.push(Action::LostLeadership { epoch: leader.epoch });

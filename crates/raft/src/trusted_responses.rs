@@ -18,6 +18,15 @@ use quorate_base::{Epoch, RECOVERY_EPOCH_GAP};
 use quorate_protocol::{AnyResponse, ErrorCode, UnknownTags};
 use std::time::Duration;
 
+/// What a response says of a recovery that has left this voter out.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum RecoveryNews {
+    /// It was in this epoch, and the response has at least that epoch.
+    Told(Epoch),
+    /// Another disk has a voter's address. It names a recovery, but hides its epoch from this voter.
+    Hint,
+}
+
 /// The parts that the responses to Vote, BeginQuorumEpoch, EndQuorumEpoch and Fetch share.
 struct Told<'a> {
     error_code: i16,
@@ -65,15 +74,19 @@ impl Raft {
             || self.is_known_address(&at.host, at.port)
     }
 
-    /// Called before a response is handled. Returns the recovery that it tells together with its epoch.
+    /// Called before a response is handled. Returns what it says of a recovery that has left this voter out.
     pub(crate) fn note_trusted_response(
         &mut self,
         from: &PeerAddress,
         response: &PeerResponse,
-    ) -> Option<Epoch> {
+    ) -> Option<RecoveryNews> {
+        let told = Told::in_response(response)?;
+        let recovery = self.recovery_told_by(from, &told);
         // With this error, another disk has that voter's address now.
-        let told = Told::in_response(response)
-            .filter(|it| it.error_code != ErrorCode::InvalidVoterKey.code())?;
+        if told.error_code == ErrorCode::InvalidVoterKey.code() {
+            let is_hint = recovery.is_some() && !mutated!(self, OverlooksRecoveredDisk);
+            return is_hint.then_some(RecoveryNews::Hint);
+        }
         let known = self.named_leader_at.as_ref().map(|(host, port)| (host.as_str(), *port));
         if let Some((host, port)) = told
             .leader_at
@@ -81,21 +94,14 @@ impl Raft {
         {
             self.named_leader_at = Some((host.to_owned(), port));
         }
-        self.recovery_told_by(from, &told).filter(|it| *it <= told.epoch)
+        self.told_recovery = recovery.filter(|it| *it <= told.epoch);
+        self.told_recovery.map(RecoveryNews::Told)
     }
 
     /// The recovery in a response, if the address is trusted and this voter was left out.
     fn recovery_told_by(&self, from: &PeerAddress, told: &Told<'_>) -> Option<Epoch> {
         recovery_in(told.tags)
             .filter(|it| self.was_left_out_of(*it) && self.is_known_address(&from.host, from.port))
-    }
-
-    /// Whether another disk has a voter's address, and names a recovery that has left this voter out.
-    pub(crate) fn hints_at_recovery(&self, from: &PeerAddress, response: &PeerResponse) -> bool {
-        let is_other_disk = |it: &Told<'_>| it.error_code == ErrorCode::InvalidVoterKey.code();
-        let told = Told::in_response(response).filter(is_other_disk);
-        told.is_some_and(|it| self.recovery_told_by(from, &it).is_some())
-            && !mutated!(self, OverlooksRecoveredDisk)
     }
 
     /// Asks as a voter without a leader does. A leader and its followers would never ask, so both quorums would go on.
@@ -105,15 +111,28 @@ impl Raft {
     }
 
     /// Handles the outcome of that request. Until the recovered quorum has a leader, it tells no epoch.
-    pub(crate) fn recovery_found(&mut self, cx: &mut Cx, at: &PeerAddress, told: Option<Epoch>) {
-        if !told.is_some_and(|epoch| self.maybe_transition(cx, epoch, None, Vec::new())) {
+    pub(crate) fn recovery_found(
+        &mut self,
+        cx: &mut Cx,
+        at: &PeerAddress,
+        news: Option<RecoveryNews>,
+    ) {
+        let has_taken_epoch = match news {
+            Some(RecoveryNews::Told(epoch)) => self.maybe_transition(cx, epoch, None, Vec::new()),
+            Some(RecoveryNews::Hint) | None => false,
+        };
+        if !has_taken_epoch {
             self.peers.failed(at, cx.now.time);
         }
     }
 
-    /// Called after that response. A replica that has not taken the epoch may only have looked for another quorum.
-    pub(crate) fn save_told_recovery(&mut self, cx: &mut Cx, recovery: Epoch) {
-        if self.epoch >= recovery && !mutated!(self, IgnoresToldRecovery) {
+    /// Called as soon as that response changes the role, before this replica saves or tells its new epoch. Also called after the
+    /// response. A replica that has not taken the epoch may only have looked for another quorum.
+    pub(crate) fn save_told_recovery(&mut self, cx: &mut Cx) {
+        let epoch = self.epoch;
+        if let Some(recovery) = self.told_recovery.take_if(|it| epoch >= *it)
+            && !mutated!(self, IgnoresToldRecovery)
+        {
             // This ends when the replica has compared the logs, and has fetched a record of the recovered one.
             self.mark.refused_recovery = Some(recovery);
             cx.push(Action::SaveCommitted(self.mark.clone()));

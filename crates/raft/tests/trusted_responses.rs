@@ -46,6 +46,58 @@ fn former_voter_saves_the_recovery_with_its_epoch() {
     }
 }
 
+/// The other former voters are still a majority, and know nothing of the recovery.
+#[test]
+fn former_voter_keeps_the_recovered_epoch_to_itself() {
+    let (mut one, rpc) = returning(0);
+    let PeerResponse::Fetch(mut response) = leader_named(NodeId(1), RECOVERY) else { panic!() };
+    response.unknown_tags.insert(LAST_RECOVERY, RECOVERY.to_be_bytes().to_vec().into());
+    one.respond(rpc, PeerResponse::Fetch(response));
+    assert_eq!(one.raft.epoch(), RECOVERY);
+    for (asked_in, learns) in [(5, false), (RECOVERY - 1, true)] {
+        for (version, request) in [
+            (1, PeerRequest::Vote(vote(2, asked_in).request())),
+            (1, PeerRequest::BeginQuorumEpoch(begin_request(2, asked_in))),
+            (1, PeerRequest::EndQuorumEpoch(end_request(2, asked_in))),
+            (17, PeerRequest::Fetch(fetch_by(key(2), asked_in, 10, 4))),
+        ] {
+            let told = match answered(&one.ask(version, request.clone())) {
+                AnyResponse::Vote(it) => it.topics[0].partitions[0].leader_epoch,
+                AnyResponse::BeginQuorumEpoch(it) => it.topics[0].partitions[0].leader_epoch,
+                AnyResponse::EndQuorumEpoch(it) => it.topics[0].partitions[0].leader_epoch,
+                AnyResponse::Fetch(it) => it.responses[0].partitions[0].current_leader.leader_epoch,
+                other => panic!("{other:?}"),
+            };
+            assert_eq!(told == RECOVERY, learns, "{request:?}");
+        }
+    }
+}
+
+/// Its followers wait for a response at that moment. A power cut must not leave the epoch without the recovery either.
+#[test]
+fn former_leader_saves_the_recovery_before_it_tells_or_saves_the_epoch() {
+    let (mut one, _) = returning(0);
+    one.lead();
+    one.synced();
+    let (rpc, _) = one.told.remove(&NodeId(3)).expect("it calls the voters");
+    let PeerResponse::BeginQuorumEpoch(mut fenced) = begin_acknowledged(3, RECOVERY) else {
+        panic!()
+    };
+    fenced.topics[0].partitions[0].error_code = ErrorCode::FencedLeaderEpoch.code();
+    fenced.unknown_tags.insert(LAST_RECOVERY, RECOVERY.to_be_bytes().to_vec().into());
+    // `respond` would take the saved marks out.
+    let mut actions = Vec::new();
+    let result = Ok(PeerResponse::BeginQuorumEpoch(fenced));
+    let now = quorate_base::Now {
+        time: quorate_base::Time::from_millis(one.ms),
+        wall_ms: 1_700_000_000_000,
+    };
+    one.raft.step(now, Event::Response { rpc, result }, &mut actions);
+    let place = |is_it: fn(&Action) -> bool| actions.iter().position(is_it).expect("it is saved");
+    let mark = place(|it| matches!(it, Action::SaveCommitted(it) if it.refused_recovery.is_some()));
+    assert!(mark < place(|it| matches!(it, Action::PersistElectionState(_))), "{actions:?}");
+}
+
 /// Voter 3 was restored on a new disk. It refuses the calls of this leader, and hides its epoch in those responses.
 #[test]
 fn leader_asks_the_new_disk_that_names_a_recovery() {

@@ -94,6 +94,7 @@ const IN_RAFT: &[Search<quorate_raft::Mutant>] = {
         (LeaksRecoveredEpoch, 0..200, Some(StartsFormerVoters)),
         (IgnoresToldRecovery, 0..200, Some(StartsFormerVoters)),
         (OverlooksRecoveredDisk, 0..200, Some(StartsFormerVoters)),
+        (PassesRecoveredEpochOn, 0..300, Some(StartsFormerVoters)),
         (ForgetsRecoveryEarly, 0..300, Some(StartsFormerVoters)),
         (DeposesEarlierLeader, 0..100, Some(RecoversUnreachable)),
         (SeveralRecoveredAskNobody, 0..100, Some(RecoversUnreachable)),

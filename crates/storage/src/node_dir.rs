@@ -18,7 +18,7 @@ use crate::replaced_log::has_replaced;
 use crate::snapshot::Snapshots;
 use crate::vote::{ElectionState, VOTE, VoteStore};
 use quorate_base::{
-    CommittedMark, Epoch, NodeId, OffsetAndEpoch, Prng, RESTORE_EPOCH_MARGIN, ReplicaKey, Uuid,
+    CommittedMark, Epoch, NodeId, OffsetAndEpoch, Prng, RESTORE_EPOCH_GAP, ReplicaKey, Uuid,
 };
 use std::io;
 use std::path::{Path, PathBuf};
@@ -292,7 +292,7 @@ fn check_not_mixed(
     found: Option<Epoch>,
 ) -> Result<(), StorageError> {
     match saved.zip(found) {
-        Some((saved, found)) if found >= saved.saturating_add(RESTORE_EPOCH_MARGIN) => {
+        Some((saved, found)) if found >= saved.saturating_add(RESTORE_EPOCH_GAP) => {
             Err(StorageError::MixedFiles { dir: root.to_owned(), saved, found })
         }
         _ => Ok(()),

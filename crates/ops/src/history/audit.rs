@@ -2,7 +2,7 @@
 
 use super::entry::{Doubt, Entry, REQUESTED, kind_of};
 use super::time::parse_utc;
-use quorate_base::{Epoch, Offset, RESTORE_EPOCH_MARGIN};
+use quorate_base::{Epoch, Offset, RESTORE_EPOCH_GAP};
 use quorate_metadata::LogEvent;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -121,7 +121,7 @@ impl Audit {
     pub fn take_before(&mut self, offset: Offset, epoch: Epoch) -> Vec<Entry> {
         let old = self.by_records.extract_if(.., |_, line| line.last.is_some_and(|it| it < offset));
         old.map(|(key, line)| {
-            let was_rebuilt = epoch.saturating_sub(key.0) >= RESTORE_EPOCH_MARGIN;
+            let was_rebuilt = epoch.saturating_sub(key.0) >= RESTORE_EPOCH_GAP;
             without_changes(key, line, was_rebuilt.then_some(Doubt::BeforeRecovery))
         })
         .collect()

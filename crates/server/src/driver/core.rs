@@ -16,7 +16,7 @@ use crate::net::frame::FrameMemory;
 use crate::net::large::SMALL_BYTES;
 use crate::net::peer::Peers;
 use crate::telemetry::Telemetry;
-use quorate_base::{Epoch, Incident, Now, Offset, RESTORE_EPOCH_MARGIN, Time};
+use quorate_base::{Epoch, Incident, Now, Offset, RESTORE_EPOCH_GAP, Time};
 use quorate_controller::ReadView;
 use quorate_metadata::Image;
 use quorate_node::{Action, Event, LogLevel, Node, NodeConfig, Recovered, RequestId};
@@ -412,7 +412,7 @@ impl Core {
 /// Warns if the quorum was recovered without this voter. Only the epoch fences out such a voter when it returns, so
 /// the log must say so.
 fn warn_of_recovery(before: Epoch, epoch: Epoch) {
-    if before > 0 && epoch.saturating_sub(before) >= RESTORE_EPOCH_MARGIN {
+    if before > 0 && epoch.saturating_sub(before) >= RESTORE_EPOCH_GAP {
         tracing::warn!(
             "epoch {epoch} is {} epochs after {before}, the last one that this node took part in. The quorum was \
              recovered \

@@ -301,6 +301,17 @@ fn restores_soon_after_a_recovery_have_rising_epochs() {
     assert!(epochs.is_sorted_by(|earlier, later| earlier < later));
 }
 
+/// Voters that were left out heed only such a gap.
+#[test]
+fn restore_soon_after_a_recovery_leaves_the_gap_of_a_recovery() {
+    let end = OffsetAndEpoch { offset: 16, epoch: Attempt::from_number(ATTEMPT).leader_epoch() };
+    for seconds in [0, 60, 3_600, 86_400] {
+        let margins = CounterMargins::of(Attempt::from_number(ATTEMPT + seconds));
+        let id = snapshot_id(end, end, margins, &Corrections::default()).unwrap();
+        assert!(id.epoch - end.epoch > quorate_base::RECOVERY_EPOCH_GAP, "{seconds}: {id}");
+    }
+}
+
 #[test]
 fn only_the_newest_log_of_a_broker_counts() {
     let end = |offset| OffsetAndEpoch { offset, epoch: 3 };

@@ -101,7 +101,7 @@ impl World {
             self.admins.values_mut().for_each(|admin| admin.leader = Some(id));
             assert!(self.advance(deadline), "LIVENESS: c{id} was recovered, and serves no client");
         }
-        if self.options.voter_count == 3 && self.operator.prng.chance(1, 3) {
+        if self.operator.prng.chance(1, 3) {
             self.return_to_recovered_leader(id, &others);
             return None;
         }
@@ -124,15 +124,12 @@ impl World {
         self.hosts.get_mut(&id).expect("it exists").is_mistaken = false;
         self.switch_on(&[id]);
         self.wait_for_recovered_leader(id, &others);
-        // Of five voters, the other three could still learn the epoch from the first.
-        if self.options.voter_count == 3 && self.operator.prng.chance(1, 2) {
+        if self.operator.prng.chance(1, 2) {
             self.fail_after_first_call(id, &others);
         }
         self.wait_until("the recovered voter leads again", |it| it.is_active(id));
-        if self.options.voter_count == 3 {
-            let have_stopped = |world: &World| !others.iter().any(|it| world.is_active(*it));
-            self.wait_until("the former voters give up their quorum", have_stopped);
-        }
+        let have_stopped = |world: &World| !others.iter().any(|it| world.is_active(*it));
+        self.wait_until("the former voters give up their quorum", have_stopped);
         None
     }
 
