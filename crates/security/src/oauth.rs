@@ -275,7 +275,8 @@ impl TokenSource {
             let mut known = lock(&known);
             if let Some(kept) = known.newest.as_ref().filter(|it| it.token.is_valid()) {
                 let (old, new) = (kept.token.text.reveal(), token.text.reveal());
-                check_successor(old, kept.may_be_damaged(), new, since_epoch())?;
+                // Only a file can be half-written. An issuer may have a shorter key with the same id.
+                check_successor(old, kept.may_be_damaged() || !is_file, new, since_epoch())?;
                 let [old, new] = [old, new].map(|it| jwt::claimed(it, &settings.subject_claim));
                 let change = allowed.check_change(old.as_deref(), new.as_deref());
                 change.map_err(|why| format!("the new token is not used: {why}"))?;
@@ -435,10 +436,10 @@ fn since_epoch() -> Duration {
 }
 
 /// A JWT that is still valid is replaced only by another one. A file may be half-written, or an old copy.
-/// If the previous token `may_be_damaged`, its length proves nothing.
+/// With `any_length`, the length of the previous token proves nothing.
 fn check_successor(
     previous: &str,
-    may_be_damaged: bool,
+    any_length: bool,
     new: &str,
     now: Duration,
 ) -> Result<(), String> {
@@ -452,7 +453,7 @@ fn check_successor(
     let is_cut = part(previous, 0) == part(new, 0) && part(new, 2).len() < part(previous, 2).len();
     match jwt::expires(new) {
         Some(ends) if ends <= now => Err("the new token has expired".to_owned()),
-        Some(_) if is_jwt(new) && (may_be_damaged || !is_cut) => Ok(()),
+        Some(_) if is_jwt(new) && (any_length || !is_cut) => Ok(()),
         _ => Err("the new token is not exactly one complete JWT".to_owned()),
     }
 }

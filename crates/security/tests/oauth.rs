@@ -308,6 +308,22 @@ fn token_of_a_denied_user_does_not_replace_a_working_one() {
     wait_until("it is used", || source.claim("sub").as_deref() == Some("successor"));
 }
 
+#[test]
+fn issuer_may_take_a_shorter_key_with_the_same_id() {
+    let claims = BASE64_URL_SAFE_NO_PAD.encode(r#"{"exp":9000000000}"#);
+    let [long, short] = ["signature", "short"].map(|it| format!("header.{claims}.{it}"));
+    let issuer = Issuer::default();
+    let settings = client_settings(&issuer.start());
+    let issue = |token| issuer.answers(200, &format!(r#"{{"access_token":"{token}"}}"#));
+    issue(&long);
+    let source = TokenSource::open(&settings).expect("usable").expect("it has a place");
+    let first = source.wait().expect("given");
+    source.is_accepted("c2", &first);
+    issue(&short);
+    source.is_rejected("c2", &first);
+    wait_until("it is used", || source.current().is_ok_and(|it| it.reveal() == short));
+}
+
 /// Responds over TLS, and only to a client with a certificate. Returns its URL.
 fn serve_keys_privately(settings: &TlsSettings) -> String {
     let config = quorate_security::tls::server(settings).expect("usable stores").config;

@@ -103,7 +103,7 @@ impl Kdc {
                 return Ok(Some(response));
             }
         }
-        let (mut all, mut silent) = (self.all_addresses(), None);
+        let (mut all, mut silent, mut other_error) = (self.all_addresses(), None, None);
         all.sort_by_key(|(at, _)| refused.order(*at));
         for (at, host) in all {
             if !refused.may_ask(at, Instant::now()) {
@@ -111,6 +111,9 @@ impl Kdc {
             }
             match call_any(&[at], message) {
                 Ok((_, response)) if record_verdict(refused, at, &response) => {}
+                Ok((_, response)) if !is_final(&response) => {
+                    other_error = other_error.or(Some(response))
+                }
                 Ok((_, response)) => {
                     self.prefer(at, &host);
                     return Ok(Some(response));
@@ -119,7 +122,7 @@ impl Kdc {
                 Err(_) => {}
             }
         }
-        silent.map_or(Ok(None), |why| {
+        silent.map_or(Ok(other_error), |why| {
             Err(format!(
                 "the KDC that has the key does not respond ({why}), and another one has refused it; check their replication"
             ))
@@ -145,20 +148,23 @@ impl Kdc {
         Ok(Credential { client_ends: granting.client_ends, ..request.credential(ticket, &plain)? })
     }
 
-    /// The first response, and who sent it.
+    /// The first final response, or else the first error of a KDC, and who sent it.
     fn send(&mut self, message: &[u8]) -> Result<(SocketAddr, Vec<u8>), String> {
-        let mut failures = Vec::new();
+        let (mut failures, mut refusal) = (Vec::new(), None);
         for _ in 0..self.addresses.len() {
             match self.look_up(&self.addresses[0]).and_then(|all| call_any(&all, message)) {
-                Ok((at, response)) => {
+                Ok((at, response)) if is_final(&response) => {
                     self.responded = Some(at);
                     return Ok((at, response));
                 }
+                Ok(refused) => refusal = refusal.or(Some(refused)),
                 Err(error) => failures.push(format!("{}: {error}", self.addresses[0])),
             }
             self.addresses.rotate_left(1);
         }
-        Err(format!("no KDC of {} responds over TCP ({})", self.realm, failures.join("; ")))
+        refusal.ok_or_else(|| {
+            format!("no KDC of {} responds over TCP ({})", self.realm, failures.join("; "))
+        })
     }
 
     /// The address of each KDC, with its `host:port`.
@@ -305,11 +311,18 @@ fn record_verdict(refused: &mut Refusals, kdc: SocketAddr, response: &[u8]) -> b
     false
 }
 
-/// False if another KDC may do better.
+/// False if another KDC may do better. One without its database, with an old one or with a wrong clock responds with an error too.
+/// Errors about the key or the account are final, because each further try may count as a failed login.
 fn is_final(response: &[u8]) -> bool {
+    const ABOUT_THE_LOGIN: [u32; 4] = [
+        codes::KDC_ERR_PREAUTH_REQUIRED,
+        codes::KDC_ERR_PREAUTH_FAILED,
+        codes::KRB_AP_ERR_BAD_INTEGRITY,
+        codes::KDC_ERR_CLIENT_REVOKED,
+    ];
     let is_reply =
         [AS_REPLY, TGS_REPLY].into_iter().any(|it| Der(response).application(it).is_some());
-    is_reply || error_code(response).is_some_and(|it| it != codes::KDC_ERR_SVC_UNAVAILABLE)
+    is_reply || error_code(response).is_some_and(|it| ABOUT_THE_LOGIN.contains(&it))
 }
 
 /// The key whose type the KDC prefers in its demand for pre-authentication.
@@ -321,19 +334,25 @@ fn hinted_key<'k>(response: &[u8], keys: &[&'k Key]) -> Option<&'k Key> {
     types.find_map(|wanted| keys.iter().copied().find(|key| key.key_type() == wanted))
 }
 
-/// Tries each address of a name.
+/// Tries each address of a name. Returns the first final response, or else the first error of a KDC.
 fn call_any(all: &[SocketAddr], message: &[u8]) -> io::Result<(SocketAddr, Vec<u8>)> {
     let mut last = io::Error::new(ErrorKind::NotFound, "the name has no address");
+    let mut refusal = None;
+    let is_refusal =
+        |it: &[u8]| error_code(it).is_some_and(|it| it != codes::KDC_ERR_SVC_UNAVAILABLE);
     for &address in all {
         match call(address, message) {
             Ok(response) if is_final(&response) => return Ok((address, response)),
+            Ok(response) if is_refusal(&response) => {
+                refusal = refusal.or(Some((address, response)))
+            }
             Ok(_) => {
                 last = io::Error::other("it is unavailable, or its response is not a valid reply")
             }
             Err(error) => last = error,
         }
     }
-    Err(last)
+    refusal.ok_or(last)
 }
 
 fn call(address: SocketAddr, message: &[u8]) -> io::Result<Vec<u8>> {
@@ -371,6 +390,39 @@ fn call(address: SocketAddr, message: &[u8]) -> io::Result<Vec<u8>> {
 mod tests {
     use super::*;
     use crate::names::tests::{LONG, name_server, resolving_to};
+
+    /// The address of a KDC that gives this response to every request.
+    fn kdc_that_responds(response: &[u8]) -> String {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let frame = [&u32::try_from(response.len()).unwrap().to_be_bytes()[..], response].concat();
+        std::thread::spawn(move || {
+            for mut stream in listener.incoming().flatten() {
+                let _ =
+                    stream.write_all(&frame).and_then(|()| io::copy(&mut stream, &mut io::sink()));
+            }
+        });
+        address
+    }
+
+    #[test]
+    fn only_errors_about_the_login_hide_the_next_kdc() {
+        const GENERIC: u32 = 60;
+        let error = |code: u32| der::application(ERROR, &der::fields([(6, der::number(code))]));
+        let reply = der::application(AS_REPLY, &der::fields([(0, der::number(VERSION))]));
+        let unknown = error(codes::KDC_ERR_C_PRINCIPAL_UNKNOWN);
+        for (responses, expected) in [
+            ([&error(GENERIC), &reply], 1),
+            ([&unknown, &reply], 1),
+            ([&unknown, &error(GENERIC)], 0),
+            ([&error(codes::KDC_ERR_PREAUTH_FAILED), &reply], 0),
+        ] {
+            let addresses = responses.iter().map(|it| kdc_that_responds(it)).collect();
+            let names = BlockingResolver::of_process().clone();
+            let mut kdc = Kdc { realm: "TEST".to_owned(), addresses, names, responded: None };
+            assert_eq!(&kdc.send(b"request").unwrap().1, responses[expected]);
+        }
+    }
 
     #[test]
     fn kdc_is_reached_while_the_lookup_of_its_name_hangs() {
