@@ -177,7 +177,7 @@ mod tests {
         assert_eq!(found.unwrap().unwrap(), known);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn silence_about_a_new_name_is_logged_once() {
         let (silent, _, resolver) = name_server();
         let resolver = resolver.within(Duration::from_millis(40));

@@ -132,7 +132,9 @@ fn listeners(all: &[Listener]) -> Vec<String> {
     let shown = |it: &Listener| {
         format!("{}://{}:{}", it.name, it.host, it.port).replace(char::is_control, "?")
     };
-    all.iter().take(LISTENERS_MAX).map(shown).collect()
+    let more = all.len().checked_sub(LISTENERS_MAX).filter(|it| *it > 0);
+    let more = more.map(|count| format!("and {count} more"));
+    all.iter().take(LISTENERS_MAX).map(shown).chain(more).collect()
 }
 
 fn named(image: &Image, topic: quorate_base::Uuid, index: i32, partition: &Partition) -> Value {
@@ -169,4 +171,5 @@ fn listeners_of_a_broker_take_little_room() {
     image.apply(&record.into()).unwrap();
     let shown = json!(listeners(&image.cluster.brokers().next().unwrap().listeners)).to_string();
     assert!((4000..5000).contains(&shown.len()), "{} bytes", shown.len());
+    assert!(shown.ends_with(r#""and 52 more"]"#), "{shown}");
 }
