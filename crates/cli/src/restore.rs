@@ -345,7 +345,8 @@ fn corrections(parsed: &Parsed, attempt: Attempt, newest: &Image) -> Result<Corr
             salt.fill_with(|| prng.next_u64().to_le_bytes()[0]);
             Ok(())
         };
-        credentials.push(scram::credential(argument, salt).map_err(Failure::usage)?);
+        credentials
+            .push(scram::credential(argument, salt).map_err(scram::BadCredential::into_failure)?);
     }
     scram::check_distinct(&credentials).map_err(Failure::usage)?;
     let stale_brokers = stale_brokers::parse(parsed)?;

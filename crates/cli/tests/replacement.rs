@@ -147,3 +147,26 @@ fn mark_of_a_deleted_log_is_set_aside() {
     fs::remove_dir_all(node.dir().join("__cluster_metadata-0")).unwrap();
     dry_run(&node, &leader, &[]).assert_out(0, "has lost its log");
 }
+
+/// Each restart of an only voter is a new epoch.
+#[test]
+fn log_in_a_later_epoch_than_the_quorum_is_compared() {
+    let saved = tempfile::tempdir().unwrap();
+    let old = saved.path().join("old");
+    let first = alone(&[]);
+    drop(first.broker(11, 9092));
+    let first = restarted(first, |node| copy(&node.dir(), &old));
+    let first = (0..2).fold(first, |first, _| restarted(first, |_| ()));
+    first.set_for_brokers("", "log.retention.ms", "86400001");
+    let observer = first.observer(2);
+    let has_all = || inspect(&InspectOptions::of(observer.node.dir())).log.image;
+    let has_setting =
+        || has_all().filter(|it| it.image.diff(&Default::default()).configs().count() > 0);
+    wait_for("it has the setting", has_setting);
+    let (second, _) = observer.stop();
+    let first = restarted(first, |node| {
+        fs::remove_dir_all(node.dir()).unwrap();
+        copy(&old, &node.dir());
+    });
+    dry_run(&second, &first, &[]).assert_err(3, "with other settings");
+}

@@ -45,7 +45,8 @@ fn yes_is_withdrawn_if_a_voter_fails_during_the_check() {
 fn missing_leader_says_nothing_about_a_log() {
     let options = LiveOptions::anonymous(vec!["127.0.0.1:1".to_owned()], Options::default());
     let deadline = Instant::now() + Duration::from_millis(300);
-    let result = compare_with_quorum(&Inspection::default(), &options, deadline);
+    let quorum = quorate_inspect::RunningQuorum { options, leader_epoch: 1, deadline };
+    let result = compare_with_quorum(&Inspection::default(), &quorum);
     assert!(matches!(result, Err(NotCompared::NoLeader(_))), "{result:?}");
     assert!(Instant::now() >= deadline, "an election may end before");
 }

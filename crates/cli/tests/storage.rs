@@ -134,6 +134,14 @@ fn unusable_values_are_refused_only_if_they_would_be_written() {
 }
 
 #[test]
+fn mistyped_user_fails_on_a_formatted_directory_too() {
+    let formatted = Node::standalone(1);
+    let again = ["storage", "format", "-t", "cluster-A", "-c", &formatted.file(), "--standalone"];
+    let flags = ["--ignore-formatted", "--add-scram=SCRAM-SHA-265=[name=a,password=b]"];
+    quorate(&[&again[..], &flags].concat()).assert_err(2, "is not supported");
+}
+
+#[test]
 fn a_static_quorum_is_formatted_without_flags() {
     let node = Node::fixed(1);
     let answer = format(&node, &["-r", "4.3", "-S", "SCRAM-SHA-256=[name=alice,password=secret]"]);

@@ -4,6 +4,7 @@
 use crate::copies::foreign_snapshot;
 use crate::{InspectOptions, Inspection, LogState, Relation, compare_logs, differences, inspect};
 use quorate_base::{Epoch, Offset, OffsetAndEpoch, RECOVERY_EPOCH_GAP, Uuid};
+use quorate_metadata::Image;
 use quorate_storage::PARTITION_METADATA;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -38,7 +39,19 @@ impl BrokersCopy {
     /// `broker_dirs` has the copy.
     pub fn compare(broker_dirs: &[PathBuf], controller_dir: &Path) -> BrokersCopy {
         let Some(first) = broker_dirs.first() else { return BrokersCopy::NothingMore };
-        let copy = inspect(&InspectOptions::of(first)).log;
+        BrokersCopy::compare_log(
+            inspect(&InspectOptions::of(first)).log,
+            broker_dirs,
+            controller_dir,
+        )
+    }
+
+    /// The same, if the caller has read the `copy`.
+    pub fn compare_log(
+        copy: LogState,
+        broker_dirs: &[PathBuf],
+        controller_dir: &Path,
+    ) -> BrokersCopy {
         if copy.end.offset == 0 {
             return BrokersCopy::NothingMore;
         }
@@ -96,29 +109,40 @@ fn judge_end(dirs: &[PathBuf], copy: &LogState, from: Offset) -> BrokersCopy {
     if let Some(snapshot) = copy.snapshots.iter().find(|it| it.id.offset > from) {
         return BrokersCopy::Committed(format!("it has a snapshot at {}", snapshot.id));
     }
-    let before = inspect(&InspectOptions { stop_at: Some(from), ..InspectOptions::of(&dirs[0]) });
-    if let Some((before, after)) = before.log.image.as_ref().zip(copy.image.as_ref()) {
-        let (before, after) = (&before.image, &after.image);
-        let folders = before.diff(after).partitions().filter(|it| it.old.is_none());
-        let mut folders = folders.filter_map(|it| {
-            let (id, index) = it.key;
-            let name = &after.topics.by_id(id)?.name;
-            let is_name_reused = before.topics.by_name(name).is_some_and(|it| it.id != id);
-            let name = &format!("{name}-{index}");
-            // The folder of an earlier topic with this name shows nothing.
-            let is_new = |it: &PathBuf| {
-                it.join(name).is_dir() && (!is_name_reused || is_of_topic(&it.join(name), id))
-            };
-            dirs.iter().any(is_new).then(|| name.clone())
-        });
-        if let Some(name) = folders.next() {
+    if let Some((before, after)) = image_before(&dirs[0], from).zip(copy.image.as_ref()) {
+        if let Some(name) = new_folder(dirs, &before, &after.image) {
             return BrokersCopy::Committed(format!("the broker has created partition {name}"));
         }
-        if differences(before, after).is_empty() {
+        if differences(&before, &after.image).is_empty() {
             return BrokersCopy::NothingMore;
         }
     }
     BrokersCopy::Changes { written_ms: copy.written_ms(), from, files: newest_files(copy) }
+}
+
+/// A partition that has a folder in `dirs`, and that the log in the first of them creates at `from` or later. So that record was committed.
+pub(crate) fn created_partition(dirs: &[PathBuf], copy: &LogState, from: Offset) -> Option<String> {
+    new_folder(dirs, &image_before(dirs.first()?, from)?, &copy.image.as_ref()?.image)
+}
+
+fn image_before(dir: &Path, end: Offset) -> Option<Image> {
+    let found = inspect(&InspectOptions { stop_at: Some(end), ..InspectOptions::of(dir) });
+    found.log.image.map(|it| it.image)
+}
+
+/// The folder of a partition that only the later image has.
+fn new_folder(dirs: &[PathBuf], before: &Image, after: &Image) -> Option<String> {
+    before.diff(after).partitions().filter(|it| it.old.is_none()).find_map(|it| {
+        let (id, index) = it.key;
+        let name = &after.topics.by_id(id)?.name;
+        let is_name_reused = before.topics.by_name(name).is_some_and(|it| it.id != id);
+        let name = &format!("{name}-{index}");
+        // The folder of an earlier topic with this name shows nothing.
+        let is_new = |it: &PathBuf| {
+            it.join(name).is_dir() && (!is_name_reused || is_of_topic(&it.join(name), id))
+        };
+        dirs.iter().any(is_new).then(|| name.clone())
+    })
 }
 
 /// The newest snapshot, and the segments with later records. Together they have all metadata.

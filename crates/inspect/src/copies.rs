@@ -144,29 +144,38 @@ pub enum NotCompared {
     NoLeader(Attempts),
 }
 
+/// The running quorum that a directory is compared with.
+#[derive(Clone, Debug)]
+pub struct RunningQuorum {
+    /// How to reach it.
+    pub options: LiveOptions,
+    /// The epoch of its leader.
+    pub leader_epoch: Epoch,
+    /// Until when to wait for a leader.
+    pub deadline: Instant,
+}
+
 /// Looks for a directory's last batch in the log of the running quorum. If the end of the directory's log was never
 /// committed, it looks for earlier batches. It reads as an anonymous observer, which changes nothing.
 ///
 /// A directory with only a snapshot has no batch to compare. Then the quorum can only show that it lacks the snapshot's end.
 pub fn compare_with_quorum(
     found: &Inspection,
-    options: &LiveOptions,
-    deadline: Instant,
+    quorum: &RunningQuorum,
 ) -> Result<Relation, NotCompared> {
     let log = &found.log;
     let ends = Ends { start: start(log), committed: found.committed_end(), end: log.end.offset };
-    search(|| Marks::of(log), ends, |place| read_at(place, log, options, deadline))
+    search(|| Marks::of(log), ends, |place| read_at(place, log, quorum))
 }
 
 /// Whether the quorum's log lacks the last record that is committed in a directory. That needs no batch, so it works for a damaged log.
 /// False if the leader has only a snapshot of that place.
 pub fn quorum_lacks_committed(
     found: &Inspection,
-    options: &LiveOptions,
-    deadline: Instant,
+    quorum: &RunningQuorum,
 ) -> Result<bool, NotCompared> {
     let Some(committed) = found.committed.filter(|it| it.offset > 0) else { return Ok(false) };
-    Ok(matches!(read_at(committed, &found.log, options, deadline)?, Found::CommonEnd(_)))
+    Ok(matches!(read_at(committed, &found.log, quorum)?, Found::CommonEnd(_)))
 }
 
 /// Where a log begins, up to where it is committed, and where it or its snapshot ends.
@@ -255,16 +264,21 @@ enum Found {
 fn read_at(
     place: OffsetAndEpoch,
     log: &LogState,
-    options: &LiveOptions,
-    deadline: Instant,
+    quorum: &RunningQuorum,
 ) -> Result<Found, NotCompared> {
     let epochs = log.epochs.iter().filter(|it| it.start_offset < place.offset);
     let epochs = epochs.map(|it| (it.epoch, it.start_offset)).collect();
-    let mut live = LiveLog::resume(options.clone(), start(log), place, epochs);
+    let mut live = LiveLog::resume(quorum.options.clone(), start(log), place, epochs);
     let step = loop {
         match live.poll() {
             Err(LiveError::OtherLog { header, .. }) => return Ok(Found::Batch(Mark::of(&header))),
-            Ok(Step::NoLeader(_)) if Instant::now() < deadline => std::thread::sleep(PAUSE),
+            // A leader refuses a fetch in a later epoch than its own. It has no record of such an epoch.
+            Ok(Step::NoLeader(_)) if place.epoch > quorum.leader_epoch => {
+                let first = log.epochs.iter().find(|it| it.epoch > quorum.leader_epoch);
+                let until = first.map_or(Offset::MAX, |it| it.start_offset);
+                return Ok(Found::CommonEnd(until.min(place.offset - 1).max(0)));
+            }
+            Ok(Step::NoLeader(_)) if Instant::now() < quorum.deadline => std::thread::sleep(PAUSE),
             step => break step?,
         }
     };

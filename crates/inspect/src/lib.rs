@@ -30,7 +30,7 @@ pub use broker_disk::StaleDisk;
 pub use brokers_copy::BrokersCopy;
 pub use compare::{CompareError, Difference, Source, differences, load_pair};
 pub use copies::{
-    NotCompared, Relation, compare_logs, compare_with_quorum, quorum_lacks_committed,
+    NotCompared, Relation, RunningQuorum, compare_logs, compare_with_quorum, quorum_lacks_committed,
 };
 pub use finding::{BatchFile, Finding, Kind, Location, Severity};
 pub use inspection::{InspectOptions, Inspection, LogDirState, inspect};

@@ -9,6 +9,7 @@ mod copied_logs;
 mod damage;
 mod golden_directories;
 mod interruptions;
+mod old_copies;
 mod recovery;
 mod recovery_of_bad_disks;
 mod recovery_of_bad_segments;

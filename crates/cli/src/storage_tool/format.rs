@@ -1,5 +1,6 @@
 //! `quorate storage format`.
 
+use super::scram::BadCredential;
 use super::{existing, lost_properties, scram};
 use crate::args::Parsed;
 use crate::combined;
@@ -58,11 +59,11 @@ pub fn run(args: &Parsed) -> Result<(), Failure> {
     let mut credentials = Vec::new();
     for argument in args.values("add-scram") {
         let record = match scram::credential(argument, random::fill) {
-            Err(why) if is_formatted && args.has("ignore-formatted") => {
+            Err(BadCredential::Unusable(why)) if is_formatted && args.has("ignore-formatted") => {
                 eprintln!("WARNING: {why}");
                 continue;
             }
-            result => result.map_err(Failure::usage)?,
+            result => result.map_err(BadCredential::into_failure)?,
         };
         if !levels.metadata_version.supports_scram() {
             let why = "SCRAM is only supported in metadata.version 3.5-IV2 or later.";

@@ -1,5 +1,6 @@
 //! `--add-scram`: first SCRAM users, so that a cluster can start with nothing but SCRAM (KIP-900).
 
+use crate::failure::Failure;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
@@ -33,12 +34,35 @@ pub fn check_distinct(credentials: &[UserScramCredentialRecord]) -> Result<(), S
     }
 }
 
+/// Why an argument gives no credential.
+#[derive(Debug)]
+pub enum BadCredential {
+    /// Kafka's tool refuses it too.
+    Invalid(String),
+    /// Kafka's tool and earlier releases accept it, but nobody could safely log in with it.
+    Unusable(String),
+}
+
+impl<T: Into<String>> From<T> for BadCredential {
+    fn from(why: T) -> BadCredential {
+        BadCredential::Invalid(why.into())
+    }
+}
+
+impl BadCredential {
+    /// The failure of the command.
+    pub fn into_failure(self) -> Failure {
+        let (BadCredential::Invalid(why) | BadCredential::Unusable(why)) = self;
+        Failure::usage(why)
+    }
+}
+
 /// The record of `SCRAM-SHA-256=[name=alice,password=secret]`. A missing salt is drawn from
 /// `random`.
 pub fn credential(
     argument: &str,
     random: impl FnOnce(&mut [u8]) -> std::io::Result<()>,
-) -> Result<UserScramCredentialRecord, String> {
+) -> Result<UserScramCredentialRecord, BadCredential> {
     let (mechanism, fields) = argument
         .split_once('=')
         .ok_or_else(|| format!("Failed to find equals sign in SCRAM argument '{argument}'"))?;
@@ -48,7 +72,7 @@ pub fn credential(
         name => {
             return Err(format!(
                 "The add-scram mechanism {name} is not supported; SCRAM-SHA-256 and SCRAM-SHA-512 are."
-            ));
+            ).into());
         }
     };
     let fields =
@@ -60,23 +84,25 @@ pub fn credential(
     let is_secret_empty = fields.password.as_ref().is_some_and(|it| it.is_empty())
         || fields.salted_password.as_ref().is_some_and(|it| it.is_empty());
     if name.is_empty() || is_secret_empty {
-        return Err(
-            "The name and the password of add-scram must not be empty. Is a variable unset?".into(),
-        );
+        let why = "The name and the password of add-scram must not be empty. Is a variable unset?";
+        return Err(BadCredential::Unusable(why.into()));
     }
     let iterations = fields.iterations.unwrap_or(*ITERATIONS.start());
     if iterations < *ITERATIONS.start() {
         let min = ITERATIONS.start();
-        return Err(format!("The 'iterations' value must be >= {min} for add-scram using {shown}"));
+        return Err(
+            format!("The 'iterations' value must be >= {min} for add-scram using {shown}").into()
+        );
     }
     if iterations > *ITERATIONS.end() {
         let max = ITERATIONS.end();
-        return Err(format!("The 'iterations' value must be <= {max} for add-scram using {shown}"));
+        return Err(
+            format!("The 'iterations' value must be <= {max} for add-scram using {shown}").into()
+        );
     }
     if fields.salt.as_ref().is_some_and(|it| it.len() > SALT_MAX_BYTES) {
-        return Err(format!(
-            "The 'salt' of add-scram must not be longer than {SALT_MAX_BYTES} bytes"
-        ));
+        let why = format!("The 'salt' of add-scram must not be longer than {SALT_MAX_BYTES} bytes");
+        return Err(BadCredential::Unusable(why));
     }
     let (salt, salted) = match (fields.password, fields.salted_password, fields.salt) {
         (None, None, _) => {
@@ -174,6 +200,7 @@ mod tests {
             salt.fill(7);
             Ok(())
         })
+        .map_err(|it| it.into_failure().message)
     }
 
     /// Keys made by Kafka 4.3.1's storage tool from the same arguments.

@@ -75,6 +75,20 @@ fn broker_with_the_last_copy_waits_for_a_recovery() {
     node.run(|| node.shell("grep -rq late data-controller/__cl*"));
 }
 
+/// A start script from the time with Kafka formats the broker's new disk, with the broker as the only voter.
+#[test]
+fn broker_that_would_lead_its_own_quorum_is_not_started() {
+    let node = Combined::formatted();
+    node.run(|| ());
+    node.shell("rm -r data");
+    node.configure(&format!("{ONLY_CONTROLLER}\nlog.dirs=~/data"));
+    says(node.format(&["--standalone", "--no-probe"]), 0, "");
+    node.configure("");
+    let _server = node.start();
+    node.await_text("log", "names the broker as a voter");
+    assert_eq!(node.read("starts"), "");
+}
+
 #[test]
 fn broker_does_not_follow_a_quorum_that_repeats_its_epochs() {
     let node = Combined::formatted();

@@ -19,6 +19,7 @@ mod execute;
 mod interrupted;
 mod losses;
 mod new_log;
+mod old_copies;
 mod other_logs;
 mod owner;
 mod plan;

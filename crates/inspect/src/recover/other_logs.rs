@@ -106,21 +106,6 @@ fn takes_itself_for_voter(it: &Candidate) -> bool {
     old_voters(&it.inspection).iter().any(|voter| same_replica(*voter, it.key))
 }
 
-/// Any majority of the voters has each committed record. If only a node without a vote has one, their disks are old copies.
-pub(super) fn why_outdated(plan: &Plan) -> Option<String> {
-    let voters = plan.candidates.iter().filter(|it| it.is_voter);
-    let best = voters.map(|it| it.inspection.log_end()).max()?;
-    let witness = plan.candidates.iter().filter(|it| !it.is_voter).find(|it| {
-        let snapshots = it.inspection.log.snapshots.iter().filter(|it| it.is_whole);
-        snapshots.map(|it| it.id).chain(it.inspection.committed).any(|end| end > best)
-    })?;
-    Some(format!(
-        "every change after the kept log: the voters' directories are old copies. Their best log ends with {best}, but {} knows \
-         later records that were committed. If the voters have newer disks, give those",
-        witness.directory.display()
-    ))
-}
-
 /// Whether the kept log can be a later state of the other one, although no batch shows that.
 fn may_continue(kept: &Inspection, other: &Inspection) -> bool {
     // An empty log has nothing to compare either, and nothing to lose.

@@ -3,7 +3,8 @@
 use super::bump::CounterBumps;
 use super::directories::{check_distinct, check_is_controller, read_all};
 use super::losses::{losses, skipped_files};
-use super::other_logs::{compare, why_outdated};
+use super::old_copies::why_outdated;
+use super::other_logs::compare;
 use crate::behind_damage::is_interrupted;
 use crate::finding::{Kind, Severity};
 use crate::inspection::Inspection;

@@ -6,10 +6,10 @@
 use super::directory::{Directories, of_other_cluster, refused};
 use crate::failure::Failure;
 use crate::quorum::leader::ANSWER_MS;
-use quorate_base::{Epoch, Offset, RESTORE_EPOCH_MARGIN};
+use quorate_base::{Epoch, Offset, RESTORE_EPOCH_GAP};
 use quorate_client::{LiveError, LiveImage, LiveOptions, Quorum};
 use quorate_inspect::{
-    Inspection, NotCompared, Relation, compare_with_quorum, quorum_lacks_committed,
+    Inspection, NotCompared, Relation, RunningQuorum, compare_with_quorum, quorum_lacks_committed,
 };
 use quorate_metadata::Image;
 use quorate_ops::ObservedQuorum;
@@ -49,8 +49,9 @@ pub(super) fn check_nothing_is_lost(
         } else if may_be_left_out {
             Some("it or the quorum was recovered or restored without the other")
         } else {
-            let lacks =
-                !is_of_other_cluster && lacks_committed(quorum, view, found).map_err(unchecked)?;
+            let lacks_committed =
+                || quorum_lacks_committed(found, &running(quorum, view)).map_err(not_compared);
+            let lacks = !is_of_other_cluster && lacks_committed().map_err(unchecked)?;
             lacks.then_some("the quorum lacks records that are committed there")
         };
         if let Some(why) = why {
@@ -66,7 +67,7 @@ pub(super) fn check_nothing_is_lost(
     }
     let relation = match is_of_other_cluster {
         true => Relation::Different(found.log_end()),
-        false => compare_with(quorum, found).map_err(unchecked)?,
+        false => compare_with(quorum, view, found).map_err(unchecked)?,
     };
     if relation == Relation::Copies {
         return Ok(());
@@ -107,7 +108,7 @@ fn has_any_records(found: &Inspection) -> bool {
 /// Whether a recovery or a restore lies between this log and the leader's. Damage may hide the log's last epochs.
 fn is_across_a_recovery(found: &Inspection, leader_epoch: Epoch) -> bool {
     let epoch = found.log_end().epoch.max(found.committed.map_or(0, |it| it.epoch));
-    leader_epoch.abs_diff(epoch) >= RESTORE_EPOCH_MARGIN.unsigned_abs()
+    leader_epoch.abs_diff(epoch) >= RESTORE_EPOCH_GAP.unsigned_abs()
 }
 
 /// One line for each kind of metadata that `own` has and `other` lacks.
@@ -170,22 +171,17 @@ fn lines<const N: usize>(kinds: [(&str, BTreeSet<String>); N]) -> Vec<String> {
 }
 
 /// Looks for the end of a log in that of the quorum.
-pub(super) fn compare_with(quorum: &Quorum, found: &Inspection) -> Result<Relation, Failure> {
-    let deadline = Instant::now() + ELECTION_MAX;
-    compare_with_quorum(found, &as_observer(quorum), deadline).map_err(not_compared)
-}
-
-fn lacks_committed(
+pub(super) fn compare_with(
     quorum: &Quorum,
     view: &ObservedQuorum,
     found: &Inspection,
-) -> Result<bool, Failure> {
-    // A leader does not respond to a fetch in a later epoch than its own.
-    if found.committed.is_some_and(|it| it.epoch > view.leader_epoch) {
-        return Ok(true);
-    }
+) -> Result<Relation, Failure> {
+    compare_with_quorum(found, &running(quorum, view)).map_err(not_compared)
+}
+
+fn running(quorum: &Quorum, view: &ObservedQuorum) -> RunningQuorum {
     let deadline = Instant::now() + ELECTION_MAX;
-    quorum_lacks_committed(found, &as_observer(quorum), deadline).map_err(not_compared)
+    RunningQuorum { options: as_observer(quorum), leader_epoch: view.leader_epoch, deadline }
 }
 
 fn not_compared(error: NotCompared) -> Failure {

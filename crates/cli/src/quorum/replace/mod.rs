@@ -256,7 +256,7 @@ fn prepare(
     };
     let leader = view.voters.get(&view.leader_id).map(|it| it.key);
     let node = Rejoining { id, is_known, leader, leader_epoch: view.leader_epoch };
-    match node.why_set_aside(found, || compare_with(quorum, found))? {
+    match node.why_set_aside(found, || compare_with(quorum, view, found))? {
         Some(why) => format(&why),
         None => Ok((!is_known).then_some(Preparation::Keep)),
     }
