@@ -67,7 +67,7 @@ pub type Epoch = i32;
 /// A record offset in the metadata log. An *end* offset is one past the last record.
 pub type Offset = i64;
 
-/// How far `recover` and `restore` raise the epoch above the highest one seen. The voters that are gone may have held
+/// How far `quorate recover` raises the epoch above the highest one seen. The voters that are gone may have held
 /// elections that no remaining node knows of. Each election raises the epoch by one. Even a quorum that fails to elect
 /// a leader for an hour holds fewer elections than this.
 pub const RECOVERY_EPOCH_MARGIN: Epoch = 10_000;
@@ -76,6 +76,10 @@ pub const RECOVERY_EPOCH_MARGIN: Epoch = 10_000;
 /// than the margin, because that log may have seen later elections than the recovered one. Hostile requests can cause such
 /// a gap as well.
 pub const RECOVERY_EPOCH_GAP: Epoch = RECOVERY_EPOCH_MARGIN / 2;
+
+/// How far a restored backup (`quorate restore`) begins above the epoch of its last record. Former voters heed only the gap of a recovery.
+/// It is not much more, because a later restore of an older backup has to wait for the clock to pass this epoch.
+pub const RESTORE_EPOCH_MARGIN: Epoch = RECOVERY_EPOCH_GAP + RESTORE_EPOCH_GAP;
 
 /// A restored backup begins at least this far above the epoch of its last record. Earlier releases left only this gap.
 pub const RESTORE_EPOCH_GAP: Epoch = 1_000;

@@ -15,8 +15,8 @@ pub use attempt::{Attempt, epoch_limit};
 pub use calendar::{UtcDate, utc_text};
 pub use ids::{
     CommittedMark, Epoch, NodeId, Offset, OffsetAndEpoch, RECOVERY_EPOCH_GAP,
-    RECOVERY_EPOCH_MARGIN, RESTORE_EPOCH_GAP, RESTORE_OFFSET_MARGIN, ReplicaKey, UnusedLog,
-    VoteLimits,
+    RECOVERY_EPOCH_MARGIN, RESTORE_EPOCH_GAP, RESTORE_EPOCH_MARGIN, RESTORE_OFFSET_MARGIN,
+    ReplicaKey, UnusedLog, VoteLimits,
 };
 pub use incident::{Incident, LogLevel};
 pub use prng::Prng;

@@ -48,6 +48,16 @@ fn voter_shows_commits_that_the_majority_lacks() {
 }
 
 #[test]
+fn lost_log_and_slow_voter_are_no_old_copies() {
+    let golden = three();
+    let common = golden.iter().map(end).min().unwrap();
+    CommittedStore::new(Arc::new(FileDisk), &golden[2].root).save(common).unwrap();
+    write_segment(&golden[0], &read_log(&golden[0])[..5]);
+    write_segment(&golden[1], &[]);
+    assert_eq!(proof(&golden), None);
+}
+
+#[test]
 fn record_shows_an_epoch_that_the_majority_has_not_seen() {
     let golden = three();
     let offset = end(&golden[2]).offset;

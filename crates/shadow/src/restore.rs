@@ -64,8 +64,7 @@ impl CounterMargins {
         CounterMargins {
             attempt,
             offsets: quorate_base::RESTORE_OFFSET_MARGIN,
-            // Former voters heed only a gap as wide as that of a recovery.
-            epochs: quorate_base::RECOVERY_EPOCH_MARGIN,
+            epochs: quorate_base::RESTORE_EPOCH_MARGIN,
             leader_epochs: 1_000,
             producer_ids: 1_000_000_000,
         }

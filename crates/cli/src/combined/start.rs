@@ -3,10 +3,10 @@
 use super::{check_if_new, names_voter};
 use crate::failure::Failure;
 use quorate_config::combined::CombinedNode;
-use quorate_inspect::{BrokersCopy, InspectOptions, inspect};
+use quorate_inspect::{BrokersCopy, InspectOptions, Relation, compare_logs, inspect};
 use quorate_server::broker::{BROKER_PROPERTIES, BrokerCheck, is_program};
 use quorate_server::driver::clock::wall_ms;
-use quorate_storage::{FileDisk, MetaProperties};
+use quorate_storage::{FileDisk, METADATA_DIR, MetaProperties};
 use std::cell::Cell;
 use std::fs::{self, File};
 use std::io;
@@ -101,12 +101,17 @@ fn protect_brokers_copy(node: &CombinedNode) -> Result<Option<String>, String> {
     const GUIDE: &str = "See \"The broker has newer metadata\" in docs/guide/combined.md";
     let dir = &node.broker_dirs[0];
     let copy = inspect(&InspectOptions::of(dir)).log;
-    if names_voter(&copy, node.broker_id) {
+    // A broker that was once a voter passes that part of the quorum's log when it fetches it again.
+    let is_of_quorum = || {
+        compare_logs(&copy, &inspect(&InspectOptions::of(&node.controller_dir)).log)
+            == Relation::Copies
+    };
+    if names_voter(&copy, node.broker_id) && !is_of_quorum() {
         return Err(format!(
             "its metadata log in {} names the broker as a voter, so it could lead a quorum of its own, and set aside its partitions. \
-             If Kafka's tool has formatted a new disk there, empty that directory, and use quorate storage format with \
-             --no-initial-controllers --ignore-formatted. If Kafka's combined node has run there, see \"From Kafka's combined nodes\" in \
-             docs/guide/combined.md",
+             If Kafka's combined node has run there, see \"From Kafka's combined nodes\" in docs/guide/combined.md. Otherwise move \
+             {METADATA_DIR} out of log.dirs. If Kafka's tool has formatted a new disk there, also delete its meta.properties, and use \
+             quorate storage format",
             dir.display()
         ));
     }

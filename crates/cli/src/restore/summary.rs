@@ -13,7 +13,7 @@ pub fn text(restored: &RestoreResult) -> String {
     let mut out = format!(
         "metadata as of {} (last record at {}), out of a backup up to {}\n\
          {} topics with {} partitions\n\
-         written as a snapshot at {}: after anything that brokers and old controllers have seen\n\n",
+         written as a snapshot at {}: after anything that brokers and controllers of the backup's quorum have seen\n\n",
         restored.target,
         utc_text(restored.timestamp_ms),
         restored.backup_end,

@@ -89,6 +89,30 @@ fn broker_that_would_lead_its_own_quorum_is_not_started() {
     assert_eq!(node.read("starts"), "");
 }
 
+/// The broker was voter 1. It has stopped while it fetched that part of the quorum's log again.
+#[test]
+fn former_voter_may_continue_to_fetch_the_log() {
+    let first = crate::support::running::alone(&[]);
+    let second = crate::quorum::added(&first, 2);
+    let node = Combined::new();
+    node.shell(&format!("mkdir part; cp {}/__cl*/*.log part", first.node.dir().display()));
+    let meta =
+        quorate_storage::MetaProperties::load(&FileDisk, &first.node.dir()).unwrap().unwrap();
+    let directory = format!("--directory-id={}", meta.directory_id.unwrap());
+    let remove = ["quorum", "-b", &second.address, "remove-controller", "--id=1", &directory];
+    wait_for("it is removed", || (quorate(&remove).exit_code == 0).then_some(()));
+    wait_for("the other one leads", || decides(&second.address).then_some(()));
+    drop(first);
+    node.configure(&format!("controller.quorum.bootstrap.servers={}", second.address));
+    let format = ["storage", "format", "-t", &meta.cluster_id, "-c", &node.path("node")];
+    says(quorate(&[&format[..], &["--no-initial-controllers"]].concat()), 0, "");
+    let _server = node.start();
+    let broker = node.await_broker(0);
+    node.shell("mv part data/__cluster_metadata-0");
+    signal("-KILL", broker);
+    node.await_broker(1);
+}
+
 #[test]
 fn broker_does_not_follow_a_quorum_that_repeats_its_epochs() {
     let node = Combined::formatted();

@@ -5,7 +5,7 @@
 //! can be a witness against it.
 
 use super::other_logs::was_recovered_since;
-use super::plan::{Candidate, Plan};
+use super::plan::{Candidate, Plan, is_whole};
 use crate::brokers_copy::created_partition;
 use quorate_base::{Epoch, NodeId, OffsetAndEpoch, RECOVERY_EPOCH_GAP};
 use std::collections::BTreeMap;
@@ -28,12 +28,13 @@ pub(super) fn why_outdated(plan: &Plan) -> Option<String> {
 }
 
 /// The best value in the majority of the voters that has the lowest values. Of two directories of one voter, the better one counts.
+/// A directory that is known to have lost records does not count: it is no old copy, and its node elects no such log.
 fn reached_by_a_majority<T: Ord + Copy>(
     plan: &Plan,
     value: impl Fn(&Candidate) -> Option<T>,
 ) -> Option<T> {
     let mut by_voter = BTreeMap::<NodeId, Option<T>>::new();
-    for it in plan.candidates.iter().filter(|it| it.is_voter) {
+    for it in plan.candidates.iter().filter(|it| it.is_voter && is_whole(it)) {
         let best = by_voter.entry(it.key.id).or_default();
         *best = value(it).max(*best);
     }

@@ -3,7 +3,7 @@
 use super::Mistake;
 use crate::world::{ROOT, Setup, World, voter};
 use quorate_base::{
-    Attempt, CommittedMark, NodeId, OffsetAndEpoch, RECOVERY_EPOCH_MARGIN, RESTORE_OFFSET_MARGIN,
+    Attempt, CommittedMark, NodeId, OffsetAndEpoch, RESTORE_EPOCH_MARGIN, RESTORE_OFFSET_MARGIN,
     ReplicaKey, Uuid,
 };
 use quorate_protocol::control::Voter;
@@ -96,7 +96,7 @@ impl World {
         let Some((image, end)) = self.invariants.cluster().backup(share) else {
             return Some(Duration::from_millis(200));
         };
-        let epoch = Attempt::at(self.wall_ms()).epoch(end.epoch, RECOVERY_EPOCH_MARGIN);
+        let epoch = Attempt::at(self.wall_ms()).epoch(end.epoch, RESTORE_EPOCH_MARGIN);
         let epoch = epoch.expect("no simulation gets that far");
         let snapshot = OffsetAndEpoch { offset: end.offset + RESTORE_OFFSET_MARGIN, epoch };
         self.operator.restored = Some(id);
