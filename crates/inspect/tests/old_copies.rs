@@ -53,7 +53,7 @@ fn lost_log_and_slow_voter_are_no_old_copies() {
     let common = golden.iter().map(end).min().unwrap();
     CommittedStore::new(Arc::new(FileDisk), &golden[2].root).save(common).unwrap();
     write_segment(&golden[0], &read_log(&golden[0])[..5]);
-    write_segment(&golden[1], &[]);
+    fs::write(golden[1].dir.join(LOG), "").unwrap();
     assert_eq!(proof(&golden), None);
 }
 
