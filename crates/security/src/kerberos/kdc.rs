@@ -109,15 +109,13 @@ impl Kdc {
             if !refused.may_ask(at, Instant::now()) {
                 continue;
             }
-            match call_any(&[at], message) {
-                Ok((_, response)) if record_verdict(refused, at, &response) => {}
-                Ok((_, response)) if !is_final(&response) => {
-                    other_error = other_error.or(Some(response))
-                }
-                Ok((_, response)) => {
+            match ask(at, message) {
+                Ok(response) if record_verdict(refused, at, &response) => {}
+                Ok(response) if is_final(&response) => {
                     self.prefer(at, &host);
                     return Ok(Some(response));
                 }
+                Ok(response) => other_error = other_error.or(Some(response)),
                 Err(error) if refused.has_accepted(at) => silent = Some(format!("{host}: {error}")),
                 Err(_) => {}
             }
@@ -152,13 +150,17 @@ impl Kdc {
     fn send(&mut self, message: &[u8]) -> Result<(SocketAddr, Vec<u8>), String> {
         let (mut failures, mut refusal) = (Vec::new(), None);
         for _ in 0..self.addresses.len() {
-            match self.look_up(&self.addresses[0]).and_then(|all| call_any(&all, message)) {
-                Ok((at, response)) if is_final(&response) => {
-                    self.responded = Some(at);
-                    return Ok((at, response));
+            let host = &self.addresses[0];
+            let all = self.look_up(host).inspect_err(|it| failures.push(format!("{host}: {it}")));
+            for at in all.unwrap_or_default() {
+                match ask(at, message) {
+                    Ok(response) if is_final(&response) => {
+                        self.responded = Some(at);
+                        return Ok((at, response));
+                    }
+                    Ok(response) => refusal = refusal.or(Some((at, response))),
+                    Err(error) => failures.push(format!("{host}: {error}")),
                 }
-                Ok(refused) => refusal = refusal.or(Some(refused)),
-                Err(error) => failures.push(format!("{}: {error}", self.addresses[0])),
             }
             self.addresses.rotate_left(1);
         }
@@ -312,7 +314,8 @@ fn record_verdict(refused: &mut Refusals, kdc: SocketAddr, response: &[u8]) -> b
 }
 
 /// False if another KDC may do better. One without its database, with an old one or with a wrong clock responds with an error too.
-/// Errors about the key or the account are final, because each further try may count as a failed login.
+/// A wrong key and a locked account are final, because each further try may count as a failed login. An expired key is not: another KDC
+/// may already have the new one.
 fn is_final(response: &[u8]) -> bool {
     const ABOUT_THE_LOGIN: [u32; 4] = [
         codes::KDC_ERR_PREAUTH_REQUIRED,
@@ -334,25 +337,14 @@ fn hinted_key<'k>(response: &[u8], keys: &[&'k Key]) -> Option<&'k Key> {
     types.find_map(|wanted| keys.iter().copied().find(|key| key.key_type() == wanted))
 }
 
-/// Tries each address of a name. Returns the first final response, or else the first error of a KDC.
-fn call_any(all: &[SocketAddr], message: &[u8]) -> io::Result<(SocketAddr, Vec<u8>)> {
-    let mut last = io::Error::new(ErrorKind::NotFound, "the name has no address");
-    let mut refusal = None;
-    let is_refusal =
-        |it: &[u8]| error_code(it).is_some_and(|it| it != codes::KDC_ERR_SVC_UNAVAILABLE);
-    for &address in all {
-        match call(address, message) {
-            Ok(response) if is_final(&response) => return Ok((address, response)),
-            Ok(response) if is_refusal(&response) => {
-                refusal = refusal.or(Some((address, response)))
-            }
-            Ok(_) => {
-                last = io::Error::other("it is unavailable, or its response is not a valid reply")
-            }
-            Err(error) => last = error,
-        }
+/// A reply, or an error with which a working KDC refuses the request.
+fn ask(address: SocketAddr, message: &[u8]) -> io::Result<Vec<u8>> {
+    let response = call(address, message)?;
+    let is_refusal = error_code(&response).is_some_and(|it| it != codes::KDC_ERR_SVC_UNAVAILABLE);
+    if is_refusal || is_final(&response) {
+        return Ok(response);
     }
-    refusal.ok_or(last)
+    Err(io::Error::other("it is unavailable, or its response is not a valid reply"))
 }
 
 fn call(address: SocketAddr, message: &[u8]) -> io::Result<Vec<u8>> {
@@ -426,18 +418,11 @@ mod tests {
 
     #[test]
     fn kdc_is_reached_while_the_lookup_of_its_name_hangs() {
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let host = format!("kdc.test:{}", listener.local_addr().unwrap().port());
+        let reply = der::application(AS_REPLY, &der::fields([(0, der::number(VERSION))]));
+        let host = kdc_that_responds(&reply).replace("127.0.0.1", "kdc.test");
         let (server, names) = name_server(2);
         names.addresses(&host, LONG, Fallback::None).unwrap();
         let _silence = server.silence.write();
-        let reply = der::application(AS_REPLY, &der::fields([(0, der::number(VERSION))]));
-        let frame = [&u32::try_from(reply.len()).unwrap().to_be_bytes()[..], &reply].concat();
-        std::thread::spawn(move || {
-            let (mut stream, _) = listener.accept()?;
-            stream.write_all(&frame)?;
-            io::copy(&mut stream, &mut io::sink())
-        });
         let mut kdc =
             Kdc { realm: "TEST".to_owned(), addresses: vec![host], names, responded: None };
         assert_eq!(kdc.send(b"request").map(|it| it.1), Ok(reply));
