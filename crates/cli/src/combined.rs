@@ -5,14 +5,14 @@ mod start;
 pub use start::{check_next_start, check_start};
 
 use crate::failure::Failure;
-use quorate_base::{NodeId, OffsetAndEpoch};
+use quorate_base::OffsetAndEpoch;
 use quorate_config::combined::{
     CombinedNode, NEEDS_DYNAMIC_QUORUM, NEEDS_OWN_DIRECTORY, controller_id, default_controller_dir,
     overlap,
 };
 use quorate_config::{Properties, StorageConfig};
 use quorate_inspect::recover::{Plan, Request};
-use quorate_inspect::{InspectOptions, LogState, inspect};
+use quorate_inspect::{InspectOptions, inspect};
 use quorate_server::broker::BROKER_PROPERTIES;
 use quorate_storage::{FileDisk, LOCK, METADATA_DIR, MetaProperties, lock_holder, read_properties};
 use std::fs::DirEntry;
@@ -147,7 +147,7 @@ fn check_log(node: &CombinedNode, dir: &Path) -> Result<(), Failure> {
     }
     let was_voter = match dir == node.controller_dir {
         true => MetaProperties::load(&FileDisk, dir)?.is_some_and(|it| it.node_id == id),
-        false => names_voter(&log, id),
+        false => log.names_voter(id),
     };
     if was_voter {
         let remedy = match log.end.offset {
@@ -169,11 +169,6 @@ fn check_log(node: &CombinedNode, dir: &Path) -> Result<(), Failure> {
         )));
     }
     Ok(())
-}
-
-/// Whether the last voter set of a log has this id.
-fn names_voter(log: &LogState, id: NodeId) -> bool {
-    log.voters.iter().flat_map(|set| &set.voters).any(|it| it.key.id == id)
 }
 
 fn refused(why: String) -> Failure {

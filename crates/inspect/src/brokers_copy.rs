@@ -3,7 +3,7 @@
 
 use crate::copies::foreign_snapshot;
 use crate::{InspectOptions, Inspection, LogState, Relation, compare_logs, differences, inspect};
-use quorate_base::{Epoch, Offset, OffsetAndEpoch, RECOVERY_EPOCH_GAP, Uuid};
+use quorate_base::{Epoch, NodeId, Offset, OffsetAndEpoch, RECOVERY_EPOCH_GAP, Uuid};
 use quorate_metadata::Image;
 use quorate_storage::PARTITION_METADATA;
 use std::collections::BTreeMap;
@@ -32,35 +32,30 @@ pub enum BrokersCopy {
     },
     /// Committed records. The text says what shows that.
     Committed(String),
+    /// Its log is not the quorum's, and names the broker as a voter. So the broker could lead a quorum of its own.
+    OwnQuorum,
 }
 
 impl BrokersCopy {
     /// Compares the `log.dirs` of a stopped broker with the directory of a controller that has caught up. The first of
     /// `broker_dirs` has the copy.
-    pub fn compare(broker_dirs: &[PathBuf], controller_dir: &Path) -> BrokersCopy {
+    pub fn compare(broker: NodeId, broker_dirs: &[PathBuf], controller_dir: &Path) -> BrokersCopy {
         let Some(first) = broker_dirs.first() else { return BrokersCopy::NothingMore };
-        BrokersCopy::compare_log(
-            inspect(&InspectOptions::of(first)).log,
-            broker_dirs,
-            controller_dir,
-        )
-    }
-
-    /// The same, if the caller has read the `copy`.
-    pub fn compare_log(
-        copy: LogState,
-        broker_dirs: &[PathBuf],
-        controller_dir: &Path,
-    ) -> BrokersCopy {
-        if copy.end.offset == 0 {
+        let copy = inspect(&InspectOptions::of(first)).log;
+        if copy.end.offset == 0 && !copy.names_voter(broker) {
             return BrokersCopy::NothingMore;
         }
         let own = inspect(&InspectOptions::of(controller_dir));
+        let relation = compare_logs(&copy, &own.log);
+        // A broker that was once a voter passes that part of the quorum's log when it fetches it again.
+        if copy.names_voter(broker) && relation != Relation::Copies {
+            return BrokersCopy::OwnQuorum;
+        }
         if was_rebuilt_since(&own, copy.end.epoch) {
             return BrokersCopy::BeforeRebuild { end: copy.end, files: newest_files(&copy) };
         }
         let own = own.log;
-        match compare_logs(&copy, &own) {
+        match relation {
             Relation::Different(at) => {
                 BrokersCopy::Committed(format!("it has another record at {at}"))
             }

@@ -272,7 +272,8 @@ fn read_at(
     let step = loop {
         match live.poll() {
             Err(LiveError::OtherLog { header, .. }) => return Ok(Found::Batch(Mark::of(&header))),
-            // A leader refuses a fetch in a later epoch than its own. It has no record of such an epoch.
+            // A leader refuses a fetch in a later epoch than its own. Whether it has responded does not matter: it had no record of such
+            // an epoch when the directory was already closed. The fetch only lets a successor say more.
             Ok(Step::NoLeader(_)) if place.epoch > quorum.leader_epoch => {
                 let first = log.epochs.iter().find(|it| it.epoch > quorum.leader_epoch);
                 let until = first.map_or(Offset::MAX, |it| it.start_offset);

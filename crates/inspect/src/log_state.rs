@@ -89,4 +89,9 @@ impl LogState {
         let newest = self.snapshots.iter().rfind(|it| it.is_whole);
         self.last_timestamp_ms.or_else(|| newest?.last_contained_log_timestamp_ms)
     }
+
+    /// Whether the last voter set has this id.
+    pub fn names_voter(&self, id: NodeId) -> bool {
+        self.voters.iter().flat_map(|set| &set.voters).any(|it| it.key.id == id)
+    }
 }

@@ -1,7 +1,7 @@
 //! A broker's log next to that of a controller whose directory was put back from an old copy.
 
 use crate::golden::Golden;
-use quorate_base::{Offset, OffsetAndEpoch};
+use quorate_base::{NodeId, Offset, OffsetAndEpoch};
 use quorate_inspect::recover::{Request, plan};
 use quorate_inspect::{BrokersCopy, InspectOptions, Relation, compare_logs, inspect};
 use quorate_protocol::batch::encode_control_batch;
@@ -30,7 +30,10 @@ fn controller(from: Offset, end: Offset) -> Golden {
 fn snapshot_stays_protected_while_the_quorum_grows_past_it() {
     let broker = Golden::new("4.3.0/controller-2");
     let is_protected = |own: &Golden| {
-        matches!(BrokersCopy::compare(from_ref(&broker.root), &own.root), BrokersCopy::Committed(_))
+        matches!(
+            BrokersCopy::compare(NodeId(101), from_ref(&broker.root), &own.root),
+            BrokersCopy::Committed(_)
+        )
     };
     let log = |it: &Golden| inspect(&InspectOptions::of(&it.root)).log;
     let relation = compare_logs(&log(&broker), &log(&controller(300, 500)));

@@ -1,9 +1,9 @@
 //! The checks at the start of a combined node. What only the broker needs must not keep the controller from its vote.
 
-use super::{check_if_new, names_voter};
+use super::check_if_new;
 use crate::failure::Failure;
 use quorate_config::combined::CombinedNode;
-use quorate_inspect::{BrokersCopy, InspectOptions, Relation, compare_logs, inspect};
+use quorate_inspect::BrokersCopy;
 use quorate_server::broker::{BROKER_PROPERTIES, BrokerCheck, is_program};
 use quorate_server::driver::clock::wall_ms;
 use quorate_storage::{FileDisk, METADATA_DIR, MetaProperties};
@@ -100,23 +100,15 @@ fn no_program(node: &CombinedNode) -> String {
 fn protect_brokers_copy(node: &CombinedNode) -> Result<Option<String>, String> {
     const GUIDE: &str = "See \"The broker has newer metadata\" in docs/guide/combined.md";
     let dir = &node.broker_dirs[0];
-    let copy = inspect(&InspectOptions::of(dir)).log;
-    // A broker that was once a voter passes that part of the quorum's log when it fetches it again.
-    let is_of_quorum = || {
-        compare_logs(&copy, &inspect(&InspectOptions::of(&node.controller_dir)).log)
-            == Relation::Copies
-    };
-    if names_voter(&copy, node.broker_id) && !is_of_quorum() {
-        return Err(format!(
+    match BrokersCopy::compare(node.broker_id, &node.broker_dirs, &node.controller_dir) {
+        BrokersCopy::NothingMore => Ok(None),
+        BrokersCopy::OwnQuorum => Err(format!(
             "its metadata log in {} names the broker as a voter, so it could lead a quorum of its own, and set aside its partitions. \
              If Kafka's combined node has run there, see \"From Kafka's combined nodes\" in docs/guide/combined.md. Otherwise move \
              {METADATA_DIR} out of log.dirs. If Kafka's tool has formatted a new disk there, also delete its meta.properties, and use \
              quorate storage format",
             dir.display()
-        ));
-    }
-    match BrokersCopy::compare_log(copy, &node.broker_dirs, &node.controller_dir) {
-        BrokersCopy::NothingMore => Ok(None),
+        )),
         BrokersCopy::Committed(proof) => Err(format!(
             "its metadata log in {} has committed records that the quorum lacks: {proof}. It may be the last copy, and the \
              broker would delete it. Is {} an old copy, or was it formatted again? {GUIDE}",

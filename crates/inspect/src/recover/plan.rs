@@ -509,7 +509,7 @@ fn judge(request: &Request, plan: &mut Plan) {
     let needed = plan.old_voters.len() / 2 + 1;
     let has_majority = here.len() >= needed;
     let need_only_start = has_majority && request.endpoints.is_empty() && plan.undoes.is_none();
-    let outdated = why_outdated(plan).filter(|_| has_majority);
+    let outdated = why_outdated(plan);
     if need_only_start && !request.ignore_majority && outdated.is_none() {
         let (here, of) = (here.iter().copied().collect(), plan.old_voters.len());
         plan.refusals.push(Refusal::MajorityAvailable { here, of });
