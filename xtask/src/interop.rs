@@ -7,8 +7,9 @@ use crate::{maven, real_kafka, steps};
 /// How many tests run at the same time. They mostly wait for timeouts, but starting a JVM uses a core for some seconds.
 const AT_ONCE: usize = 2;
 
-/// Tests that CI has no time for. CI runs one drill of each kind, for one to three rounds.
-const DRILLS_ONLY: [&str; 24] = [
+/// Parts of the names of the tests that CI has no time for. Run them with `cargo xtask drills FILTER` when you change that feature.
+const DRILLS_ONLY: [&str; 41] = [
+    // CI runs one drill of each kind, for one to three rounds.
     "balancer_cordoned::",
     "balancer_every_step::",
     "balancer_full_size::",
@@ -33,11 +34,7 @@ const DRILLS_ONLY: [&str; 24] = [
     "every_login_by",
     "brokers_of_3_9_that_knew_more",
     "brokers_with_a_snapshot_of_the_lost_part",
-];
-
-/// Variants of features that CI tries with one or two other tests. Each starts several JVMs. Run them with `cargo xtask drills FILTER` when
-/// you change that feature.
-const VARIANTS: [&str; 17] = [
+    // CI tries these features with one or two other tests. Each starts several JVMs.
     "backup::kafkas_restored",
     "balancer_demote::",
     "balancer_disagreement::balancer_names_setting",
@@ -97,7 +94,7 @@ pub const QUICK_VERSIONS: [&str; 2] = ["4.3.0", "4.4.0"];
 /// Runs this step of `cargo xtask test`.
 pub fn ci(size: Size) -> Result<(), String> {
     if size == Size::All {
-        println!("left to `cargo xtask drills`: tests named like {DRILLS_ONLY:?} and {VARIANTS:?}");
+        println!("left to `cargo xtask drills`: tests named like {DRILLS_ONLY:?}");
     }
     let jobs = jobs(size, |test| match size {
         Size::Quick => starts_with_any(test, &QUICK),
@@ -140,7 +137,20 @@ fn jobs(size: Size, is_chosen: impl Fn(&str) -> bool) -> Result<Vec<Job>, String
             .env("QUORATE_CACHE", maven::cache_dir());
         Job { runs_alone: starts_with_any(&name, &ALONE), name, command }
     };
-    Ok(program.tests()?.into_iter().filter(|it| is_chosen(it)).map(job).collect())
+    let tests = program.tests()?;
+    check_names(&tests)?;
+    Ok(tests.into_iter().filter(|it| is_chosen(it)).map(job).collect())
+}
+
+/// A renamed test must not silently leave its list.
+fn check_names(tests: &[String]) -> Result<(), String> {
+    let names = [&DRILLS_ONLY[..], &ALONE, &QUICK, &DRILLS].concat();
+    let unknown =
+        Vec::from_iter(names.iter().filter(|name| !tests.iter().any(|it| it.contains(*name))));
+    if unknown.is_empty() {
+        return Ok(());
+    }
+    Err(format!("no test is named like {unknown:?}; correct the lists in {}", file!()))
 }
 
 /// Whether this is the program with the tests that start Kafka.
@@ -149,7 +159,7 @@ pub fn needs_kafka(program: &TestProgram) -> bool {
 }
 
 fn is_left_to_drills(test: &str) -> bool {
-    DRILLS_ONLY.iter().any(|name| test.contains(name)) || starts_with_any(test, &VARIANTS)
+    DRILLS_ONLY.iter().any(|name| test.contains(name))
 }
 
 fn starts_with_any(test: &str, prefixes: &[&str]) -> bool {
