@@ -205,6 +205,7 @@ fn settle(world: &mut World) {
 /// The operator repairs one of the known limits (docs/conformance/faults.md), if the quorum has run into one.
 fn follows_advice(world: &mut World) -> bool {
     world.replace_voter_that_never_met_leader()
+        || world.replace_voter_that_met_mistaken_restore()
         || world.restore_former_names()
         || world.transfer_from_wrong_address()
 }

@@ -110,3 +110,9 @@ fn empty_founder_elects_no_backup() {
 fn first_fetched_records_are_no_complete_log() {
     assert_passes_with_mistakes(351_200);
 }
+
+/// One of five voters refuses a mistaken restore. The other three elect a leader after that was removed.
+#[test]
+fn voter_that_met_a_mistaken_restore_can_be_replaced() {
+    assert_passes_with_mistakes(512_752);
+}

@@ -342,11 +342,25 @@ impl World {
             self.hosts[id].process.as_ref().is_some_and(|it| it.node.status().log_end == 0)
         };
         let mut all = self.options.voter_ids().chain(self.options.node_ids().filter(is_empty));
-        let Some(id) = all.find(is_stranger) else { return false };
+        all.find(is_stranger).map(|id| self.replace_controller(id)).is_some()
+    }
+
+    /// A voter that has refused a mistaken restore keeps that epoch, and so stays out of its own quorum (docs/conformance/faults.md,
+    /// "Limits"). The operator follows its advice. True if there was such a voter, and the others work without it.
+    pub fn replace_voter_that_met_mistaken_restore(&mut self) -> bool {
+        let has_refused =
+            |id: &NodeId| self.saved_mark(*id).is_some_and(|it| it.refused_recovery.is_some());
+        let is_possible = self.options.mistakes.contains(&Mistake::RestoresAlone)
+            && self.told_to_recover
+            && self.active().is_some();
+        let found = self.options.voter_ids().find(has_refused).filter(|_| is_possible);
+        found.map(|id| self.replace_controller(id)).is_some()
+    }
+
+    fn replace_controller(&mut self, id: NodeId) {
         self.take_down(id, "quorate quorum replace-controller");
         self.hosts.get_mut(&id).expect("it exists").is_mistaken = false;
         self.replace_disk(id);
-        true
     }
 
     /// The process of a machine starts. With the awaited voter, an old disk can catch up in part, and then nobody knows it as old.
