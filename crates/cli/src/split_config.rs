@@ -6,7 +6,7 @@ use crate::failure::Failure;
 use clap::Command;
 use quorate_config::ServerConfig;
 use quorate_config::combined::split;
-use quorate_storage::{read_properties, write_properties};
+use quorate_storage::{Disk, FileDisk, read_properties, write_properties};
 use std::path::Path;
 
 /// Describes the command line.
@@ -56,7 +56,8 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     for (role, id, properties, program) in halves {
         let path = path_of(role);
         let comment = format!("The {role} of a combined node, written by quorate split-config.");
-        std::fs::create_dir_all(dir)
+        FileDisk
+            .create_dir_all(dir)
             .and_then(|()| write_properties(&path, properties, &comment))
             .map_err(|why| Failure::failed(format!("cannot write {}: {why}", path.display())))?;
         outln!("Wrote the file of {role} {id}. To run it: {program} {}", path.display());

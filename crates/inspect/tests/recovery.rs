@@ -550,7 +550,11 @@ fn recovered_files_belong_to_the_owner_of_the_directory() {
             folders.extend(path.is_dir().then_some(path));
         }
     }
+    // Root has written this file again.
+    let meta = golden.root.join("meta.properties");
+    chown(&meta, Some(0), Some(0)).expect("root may");
     let backups = run(&plan(&request(&[&golden])).expect("a plan"));
+    chown(&meta, Some(USER), Some(USER)).expect("root may");
     let mut folders = vec![golden.root.clone(), backups[0].clone()];
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(&folder).expect("readable") {

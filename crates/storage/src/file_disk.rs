@@ -106,8 +106,9 @@ fn give_to_owner(created: &Path) -> io::Result<()> {
         return Ok(());
     }
     let parent = created.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    // The directory itself may be a mount point, which is root's.
-    let owner = fs::metadata(parent.join(META_PROPERTIES)).or_else(|_| fs::metadata(parent))?;
+    // The directory itself may be a mount point, which is root's. And root may have written a lost `meta.properties` again.
+    let meta = fs::metadata(parent.join(META_PROPERTIES)).ok().filter(|it| it.uid() != 0);
+    let owner = meta.map_or_else(|| fs::metadata(parent), Ok)?;
     if owner.uid() == 0 { Ok(()) } else { lchown(created, Some(owner.uid()), Some(owner.gid())) }
 }
 

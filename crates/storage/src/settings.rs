@@ -1,5 +1,6 @@
 //! Reads and writes properties files: a node's `server.properties`, a client's `--command-config`.
 
+use crate::{Disk, FileDisk};
 use quorate_config::{Properties, PropertiesError};
 use std::fs::OpenOptions;
 use std::io::{self, Write};
@@ -15,7 +16,7 @@ pub fn read_properties(path: &Path) -> Result<Properties, PropertiesError> {
     }
 }
 
-/// Replaces a properties file in one step. It may have passwords, so only its owner can read it, from its first byte on.
+/// Replaces a properties file in one step, durably. It may have passwords, so only its owner can read it, from its first byte on.
 pub fn write_properties(path: &Path, properties: &Properties, comment: &str) -> io::Result<()> {
     let new = path.with_extension("properties.new");
     // A leftover may have other permissions. If it cannot be removed, the next line fails.
@@ -23,5 +24,7 @@ pub fn write_properties(path: &Path, properties: &Properties, comment: &str) -> 
     let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&new)?;
     file.write_all(format!("# {comment}\n{}", properties.text()).as_bytes())?;
     file.sync_all()?;
-    std::fs::rename(new, path)
+    std::fs::rename(new, path)?;
+    let dir = path.parent().filter(|it| !it.as_os_str().is_empty());
+    FileDisk.sync_dir(dir.unwrap_or(Path::new(".")))
 }

@@ -11,6 +11,8 @@ fn files_of_root_belong_to_the_service() {
     let temporary = tempfile::tempdir().unwrap();
     let root = temporary.path().join("data");
     fs::create_dir(&root).unwrap();
+    // Root has written this one again.
+    fs::write(root.join("meta.properties"), "").unwrap();
     let is_root = fs::metadata(&root).unwrap().uid() == 0;
     if is_root {
         chown(&root, Some(SERVICE), Some(SERVICE)).unwrap();

@@ -3,7 +3,7 @@
 use super::execute::{ExecuteError, discard};
 use super::new_log::real_log_dir;
 use super::plan::{Candidate, Plan};
-use quorate_storage::{COMMITTED, METADATA_DIR, REPLACED_DIR, VOTE};
+use quorate_storage::{COMMITTED, Disk, FileDisk, METADATA_DIR, REPLACED_DIR, VOTE};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::fs::{self, File};
@@ -43,7 +43,7 @@ pub(super) fn back_up(
     let to = parent.join(format!("{name}{number}{COPY_INFIX}{stamp}"));
     let fail = ExecuteError::io;
     let is_new = !parent.exists();
-    fs::create_dir_all(&parent).map_err(|e| fail("create", &parent, e))?;
+    FileDisk.create_dir_all(&parent).map_err(|e| fail("create", &parent, e))?;
     let real = fs::canonicalize(&parent).map_err(|e| fail("open", &parent, e))?;
     let is_in_log = plan.candidates.iter().any(|it| real.starts_with(real_log_dir(&it.directory)));
     if is_in_log || real.iter().any(|name| name == METADATA_DIR) {

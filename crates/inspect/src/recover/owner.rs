@@ -2,6 +2,7 @@
 //! that belong to root.
 
 use super::execute::ExecuteError;
+use quorate_storage::{META_PROPERTIES, METADATA_DIR};
 use std::fs;
 use std::io;
 use std::os::unix::fs::{MetadataExt, lchown};
@@ -15,11 +16,12 @@ pub(super) struct Owner {
 }
 
 impl Owner {
-    /// Reads the owner of a node's directory from its `meta.properties`, because the directory itself may be a mount
-    /// point that belongs to root.
+    /// The first owner of these that is not root. The directory itself may be a mount point, and root may have written a lost
+    /// `meta.properties` again.
     pub fn of(directory: &Path) -> Result<Owner, ExecuteError> {
-        let found = fs::metadata(directory.join("meta.properties"));
-        let found = found.or_else(|_| fs::metadata(directory));
+        let inside = [META_PROPERTIES, METADATA_DIR].map(|it| fs::metadata(directory.join(it)));
+        let of_service = inside.into_iter().flatten().find(|it| it.uid() != 0);
+        let found = of_service.map_or_else(|| fs::metadata(directory), Ok);
         let found = found.map_err(|error| ExecuteError::io("look at", directory, error))?;
         Ok(Owner { user: found.uid(), group: found.gid() })
     }
