@@ -29,6 +29,8 @@ const OLDER_TOKENS_MAX: usize = 4;
 /// A token without a known expiry is fetched again after this time. So are a token and keys from a file, because the file
 /// may be replaced.
 const TOKEN_REFRESH: Duration = Duration::from_secs(10);
+/// Kafka's default limit for a login. A listener closes the connection instead of rejecting a larger token, so nothing would replace it.
+const TOKEN_BYTES_MAX: usize = 512 * 1024;
 
 /// `file:` or `http(s):`.
 #[derive(Clone, Debug)]
@@ -388,6 +390,11 @@ impl TokenSource {
         self.token.refresh_soon();
     }
 
+    /// Call this when a host has accepted the login, but denies its user. The issuer may name the right one by now.
+    pub fn is_denied(&self) {
+        self.token.refresh_soon();
+    }
+
     fn usable(&self, token: Result<Arc<Token>, String>) -> Result<Secret, String> {
         let url = &self.url;
         let token = token.map_err(|why| format!("there is no token from {url} yet: {why}"))?;
@@ -411,6 +418,9 @@ fn fetch_token(place: &TokenUrl, settings: &OauthSettings) -> Fetched<Token> {
     };
     if text.is_empty() {
         return Err("the token is empty".to_owned());
+    }
+    if text.len() > TOKEN_BYTES_MAX {
+        return Err(format!("the token has {} bytes, so it does not fit into a login", text.len()));
     }
     // Other nodes see only the token. A cache in front of the issuer repeats `expires_in` unchanged.
     let expires = jwt::expires(&text);
@@ -574,5 +584,13 @@ mod tests {
         assert!(pause(&token(now + 6)) <= Duration::from_secs(3));
         assert_eq!(pause(&token(now - 1)), Duration::ZERO);
         assert_eq!([pause(&token(now + 3600)), pause("opaque")], [TOKEN_REFRESH; 2]);
+    }
+
+    #[test]
+    fn token_that_fits_into_no_login_is_refused() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), "x".repeat(600_000)).unwrap();
+        let place = TokenUrl::File(file.path().to_owned());
+        assert!(fetch_token(&place, &OauthSettings::default()).is_err());
     }
 }

@@ -342,12 +342,17 @@ impl Shared {
         if let AnyRequest::ApiVersions(probe) = request
             && let Some(cluster_id) = &probe.cluster_id
         {
-            check_permission(&mut peer, cluster_id, timeout).await?;
+            check_permission(&mut peer, cluster_id, timeout).await.inspect_err(|failed| {
+                if failed.failure == RpcFailure::Authentication {
+                    self.start_afresh(to);
+                }
+            })?;
         }
         let (mut peer, response) = self.best_of_name(to, request, (peer, response)).await?;
         peer.count_traffic();
         self.give_back(to, peer);
         if is_denied(&response) {
+            self.start_afresh(to);
             let why = format!(
                 "the authorizer at {} denies its user. Add that to super.users there; the audit log there names it. \
                  If it is User:ANONYMOUS, first check whether the listener should have authentication",
@@ -384,6 +389,15 @@ impl Shared {
             tracing::warn!("{why}");
         }
         Err(Failed::new(RpcFailure::Refused, why))
+    }
+
+    /// A connection keeps the user of its login. So after a denial, only a new one can show a corrected certificate or token.
+    fn start_afresh(&self, to: &PeerAddress) {
+        let mut free = self.free.lock().unwrap_or_else(PoisonError::into_inner);
+        free.retain(|((host, port), _)| (host, *port) != (&to.host, to.port));
+        if let Some(token) = self.options.security.token() {
+            token.is_denied();
+        }
     }
 
     /// Returns an idle connection that the peer has not closed.
