@@ -1,5 +1,6 @@
 //! Somebody deletes or empties the metadata log of a running controller.
 
+use crate::http::get;
 use crate::support::requests::quota;
 use crate::support::three::{Controller, three_with};
 use crate::support::{Node, decides, quorate, wait_for};
@@ -11,6 +12,7 @@ use quorate_protocol::messages::fetch_snapshot_request::{
 };
 use quorate_protocol::messages::{FetchRequest, FetchSnapshotRequest};
 use quorate_storage::parse_snapshot_file_name;
+use quorate_testkit::free_port;
 use std::cell::RefCell;
 use std::fs;
 use std::os::unix::fs::{FileExt, PermissionsExt};
@@ -57,6 +59,43 @@ fn delete_and_start_again(deleted: &str) {
     let records = fs::read(log.join("00000000000000000000.log")).expect("written again");
     let has_change = records.windows(8).any(|bytes| bytes == b"precious");
     assert!(has_change || !is_acknowledged);
+}
+
+/// As if its user may not create the directory. Permissions would not stop root, so a broken link has that name.
+#[test]
+fn controller_keeps_the_last_copy_until_it_can_write_it() {
+    for is_stopped in [true, false] {
+        let node = Node::standalone(1);
+        let http = free_port();
+        let mut server = node.start_with(&[format!("quorate.http.listener=127.0.0.1:{http}")]);
+        let address = server.await_active();
+        let mut admin = Admin::connect(&address).expect("it leads");
+        let response = admin.connection().send(&quota("precious", 1.0));
+        assert!(response.expect("a response").error_codes().iter().all(|code| *code == 0));
+        let log = node.dir().join("__cluster_metadata-0");
+        server.freeze();
+        fs::remove_dir_all(&log).expect("deleted");
+        std::os::unix::fs::symlink("nowhere", &log).expect("linked");
+        server.signal("CONT");
+        wait_for("it serves nobody", || std::net::TcpStream::connect(&address).err());
+        wait_for("it says why", || {
+            get(http, "/safe-to-stop").filter(|it| it.1.contains("last copy"))
+        });
+        assert_eq!(get(http, "/livez").map(|it| it.0), Some(200));
+        assert!(server.is_running());
+        if is_stopped {
+            server.signal("TERM");
+            assert!(server.end().1.contains("could not write the metadata again"));
+            continue;
+        }
+        fs::remove_file(&log).expect("removed");
+        let (_, output) = server.end();
+        assert!(output.contains("has written the metadata again"), "{output}");
+        assert!(node.start().ready.contains("role leader"));
+        let files = fs::read_dir(&log).expect("it exists").map(|it| it.expect("readable").path());
+        let bytes = Vec::from_iter(files.flat_map(|it| fs::read(it).expect("readable")));
+        assert!(bytes.windows(8).any(|it| it == b"precious"));
+    }
 }
 
 /// The second round also has a snapshot, and a log that starts after 0.

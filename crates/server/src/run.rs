@@ -186,7 +186,7 @@ fn start_and_wait(
             Ok(server.serve(runtimes, bound, config.node_id, broker.transpose()?))
         }
         Err(error) => {
-            runtimes.end(Duration::ZERO);
+            runtimes.end(Duration::ZERO, || ());
             Err(error)
         }
     }
@@ -523,19 +523,19 @@ impl Server {
     ) -> i32 {
         let runtime = &runtimes.listeners;
         let telemetry = self.context.telemetry.clone();
-        shut_down_on_signal(&runtimes.signals, self.queue.clone(), telemetry, broker);
+        shut_down_on_signal(&runtimes.signals, self.queue.clone(), telemetry.clone(), broker);
         runtime.spawn(print_when_ready(self.views, node_id, self.listeners));
         for bound in bound {
             runtime.spawn(accept::accept(self.context.clone(), bound));
         }
         drop((self.context, self.queue));
         let ended = self.core.join();
-        let signals = runtimes.end(LAST_ANSWERS);
-        self.audit.close();
-        self.observations.finish();
-        let synced = join_in_time(self.disk);
-        let written = join_in_time(self.snapshots);
-        signals.shutdown_background();
+        let (synced, written) = runtimes.end(LAST_ANSWERS, || {
+            self.audit.close();
+            self.observations.finish();
+            let is_needed = || telemetry.holds_last_copy() && !telemetry.is_stopping();
+            (join_in_time(self.disk, is_needed), join_in_time(self.snapshots, || false))
+        });
         drop(self.lock);
         let (Some(synced), Some(written)) = (synced, written) else {
             tracing::error!("stopped while the disk does not complete what was written to it");
@@ -554,11 +554,16 @@ impl Server {
     }
 }
 
-/// Waits for a thread that writes to the disk to end; `None` if the disk hangs.
-fn join_in_time(thread: JoinHandle<()>) -> Option<std::thread::Result<()>> {
-    let limit = Instant::now() + LAST_WRITES;
+/// Waits for a thread that writes to the disk to end; `None` if the disk hangs. No time counts while the thread `is_needed`.
+fn join_in_time(
+    thread: JoinHandle<()>,
+    is_needed: impl Fn() -> bool,
+) -> Option<std::thread::Result<()>> {
+    let mut limit = Instant::now() + LAST_WRITES;
     while !thread.is_finished() {
-        if Instant::now() >= limit {
+        if is_needed() {
+            limit = Instant::now() + LAST_WRITES;
+        } else if Instant::now() >= limit {
             return None;
         }
         std::thread::sleep(Duration::from_millis(5));

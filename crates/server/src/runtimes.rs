@@ -53,12 +53,14 @@ impl Runtimes {
     }
 
     /// Gives open client connections `last_responses` to finish, and ends. Never waits for a thread that hangs.
-    /// Returns the runtime for signals, which still runs.
-    pub fn end(self, last_responses: Duration) -> Runtime {
+    /// Stop signals and health checks work until `last_work` has returned.
+    pub fn end<T>(self, last_responses: Duration, last_work: impl FnOnce() -> T) -> T {
         self.listeners.shutdown_timeout(last_responses);
         self.peers.shutdown_background();
+        let result = last_work();
         self.http.shutdown_background();
-        self.signals
+        self.signals.shutdown_background();
+        result
     }
 }
 

@@ -250,9 +250,9 @@ pub enum StorageError {
         /// Where its records are now, and what to do.
         outcome: String,
     },
-    /// A file of a running node was truncated or overwritten.
+    /// A file of a running node was truncated or overwritten, or it was deleted and its copy has failed.
     #[error(
-        "another program has truncated or overwritten {}: {why}. Keep clean-up jobs and log rotation away from this directory",
+        "another program has deleted, truncated or overwritten {}: {why}. Keep clean-up jobs and log rotation away from this directory",
         file.display()
     )]
     FileDamaged {

@@ -2,11 +2,11 @@
 //!
 //! Group commit without a timer: appends that arrive during a sync are written together, with one sync, after it.
 
-use super::clock::wall_ms;
 use super::file_check::FileCheck;
 use super::marks::MarkThread;
 use super::queue::{CoreQueue, FailIfPanicking};
 use super::read_ahead::ReadAheadThread;
+use super::rescue::rescue;
 use super::votes::wait_in_steps;
 use crate::telemetry::{Telemetry, since_start};
 use quorate_base::{CommittedMark, OffsetAndEpoch};
@@ -185,7 +185,7 @@ fn run(
             wait_for_copy(marks, jobs)
         }
     };
-    rescue(&mut log, copy.as_deref());
+    rescue(&mut log, copy.as_deref(), telemetry);
 }
 
 /// Waits until the node has stopped. Meanwhile nothing is appended, so the node acknowledges nothing.
@@ -197,23 +197,6 @@ fn wait_for_copy(marks: &mut MarkThread, jobs: &Receiver<Job>) -> Option<Box<Mem
             _ => {}
         }
     }
-}
-
-fn rescue(log: &mut LogWriter, copy: Option<&MemoryCopy>) {
-    let why = match copy.map(|it| quorate_node_io::rescue(log, it, wall_ms())) {
-        Some(Ok(())) => {
-            return tracing::warn!(
-                "this process has written the metadata again from its memory, as a snapshot and a new log. Nothing is lost. \
-                 Start it again"
-            );
-        }
-        Some(Err(error)) => error.to_string(),
-        None => "it had stopped with an error, or inside a metadata transaction".to_owned(),
-    };
-    tracing::error!(
-        "this process could not write the metadata again from its memory: {why}. If the other voters work, run `quorate \
-         quorum replace-controller` here. If their files are damaged too, see docs/guide/recover.md"
-    );
 }
 
 /// Executes jobs until [`Job::Close`], and returns its content.

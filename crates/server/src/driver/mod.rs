@@ -14,6 +14,7 @@ pub mod pending_writes;
 pub mod queue;
 mod read_ahead;
 pub mod replay;
+mod rescue;
 pub mod retired;
 pub mod shares;
 mod slow_events;

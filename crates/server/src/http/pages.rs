@@ -12,6 +12,8 @@ use tokio::sync::SetOnce;
 const PATIENCE: Duration = Duration::from_secs(5);
 
 const STARTING: &str = "starting: the log and the listeners are being opened";
+const LAST_COPY: &str = "do not stop this process: its files are lost, and its memory may have the last copy of the metadata. \
+                         Its log says why it cannot write that";
 
 /// The pages of a process. The default has no node yet. Clones share their node.
 #[derive(Clone, Default)]
@@ -30,6 +32,10 @@ impl Pages {
 
     pub(super) async fn answer(&self, request: &Request) -> Answer {
         let state = match (self.0.get(), request.path.as_str()) {
+            // The core thread has ended, but a restart would delete that copy.
+            (Some(state), path) if state.telemetry.holds_last_copy() => {
+                return verdict(if path == "/livez" { Ok(()) } else { Err(LAST_COPY.to_owned()) });
+            }
             (Some(state), _) => Some(state),
             (None, "/livez") => return verdict(Ok(())),
             (None, "/readyz" | "/safe-to-stop") => None,

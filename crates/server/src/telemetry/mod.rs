@@ -118,6 +118,7 @@ pub struct Telemetry {
     /// The driver of a migration from ZooKeeper; `None` on a node without its setting.
     pub zk_migration: tokio::sync::watch::Sender<Option<quorate_zk_migration::Status>>,
     stopping: AtomicBool,
+    holds_last_copy: AtomicBool,
 }
 
 impl Telemetry {
@@ -149,6 +150,7 @@ impl Telemetry {
             is_broker_settled: AtomicBool::new(false),
             zk_migration: tokio::sync::watch::Sender::default(),
             stopping: AtomicBool::new(false),
+            holds_last_copy: AtomicBool::new(false),
         })
     }
 
@@ -160,6 +162,16 @@ impl Telemetry {
     /// Whether the process has received a stop signal.
     pub fn is_stopping(&self) -> bool {
         self.stopping.load(Relaxed)
+    }
+
+    /// Records that the node's files are lost, and that the disk has refused the copy from its memory.
+    pub fn hold_last_copy(&self) {
+        self.holds_last_copy.store(true, Relaxed);
+    }
+
+    /// Whether that has happened. The process must not end by itself then.
+    pub fn holds_last_copy(&self) -> bool {
+        self.holds_last_copy.load(Relaxed)
     }
 
     /// Time since the process's clock started.

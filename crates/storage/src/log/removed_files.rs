@@ -60,7 +60,7 @@ impl LogWriter {
     /// | error | cause | afterwards |
     /// |---|---|---|
     /// | [`StorageError::FilesRemoved`] | the last segment has lost its name, or another file has a segment's name | the files are written again unless their directory was moved or unmounted, and the log is [`StorageError::Poisoned`] |
-    /// | [`StorageError::FileDamaged`] | a file was truncated or overwritten | only [`LogWriter::replace_damaged`] works |
+    /// | [`StorageError::FileDamaged`] | a file was truncated or overwritten, or the last segment was deleted and the files cannot be written again | only [`LogWriter::replace_damaged`] works |
     /// | [`StorageError::FileMissing`] | a deleted file could not be written again | the log works, and the next call tries again |
     pub fn check_in_place(&mut self) -> Result<Vec<PathBuf>, StorageError> {
         self.check_not_poisoned()?;
@@ -85,8 +85,13 @@ impl LogWriter {
     /// Writes all files again, and ends the use of this log.
     fn give_up(&mut self, file: PathBuf) -> StorageError {
         self.poisoned = true;
+        let has_foreign_file = self.has_foreign_file();
         let outcome = match self.write_again() {
             Err(error @ StorageError::FilesRemoved { .. }) => return error,
+            // The deleted files keep their space while they are open. A snapshot from memory may be much smaller.
+            Err(error) if !has_foreign_file => {
+                return self.damaged(&file, format!("this process still had the records open, but could not write them again: {error}"));
+            }
             Ok(saved) if saved.is_empty() => {
                 "This process still had the records open, and has written them again in the same place. Start it again. \
                  If you have moved the files, they are an old copy now: never start from them"
@@ -103,6 +108,13 @@ impl LogWriter {
             ),
         };
         StorageError::FilesRemoved { file, outcome }
+    }
+
+    /// Whether a file with content has taken the name of a segment. It must not be replaced.
+    fn has_foreign_file(&self) -> bool {
+        let is_foreign =
+            |it: &Segment| !it.file.has_name(&it.path) && self.is_taken(&it.path).unwrap_or(true);
+        read_lock(&self.shared).segments.iter().any(is_foreign)
     }
 
     /// Remembers the file that says whose log this is: `meta.properties`, or the manifest of a backup.
@@ -275,13 +287,9 @@ impl LogWriter {
         self.put_back_directory()?;
         let shared = read_lock(&self.shared);
         let snapshot = self.newest_snapshot.iter().map(|it| (&it.path, &it.file, it.size, true));
-        let is_whole = |it: &Segment| it.file.len().is_ok_and(|len| len == it.size);
-        let segments = match shared.segments.iter().all(is_whole) {
-            true => &shared.segments,
-            false => self.needed_segments(&shared.segments),
-        };
+        let needed = self.needed_segments(&shared.segments);
         // In order: if this is interrupted, the log ends early, but has no gap.
-        let segments = segments.iter().map(|it| (&it.path, &it.file, it.size, false));
+        let segments = needed.iter().map(|it| (&it.path, &it.file, it.size, false));
         let mut saved = Vec::new();
         for (path, file, size, is_snapshot) in snapshot.chain(segments) {
             if file.has_name(path) {
@@ -296,6 +304,12 @@ impl LogWriter {
             if is_taken {
                 saved.push(to);
             }
+        }
+        // The snapshot has the records of the older segments. They get the room that is left, the newest first, so there is no gap.
+        let older = &shared.segments[..shared.segments.len() - needed.len()];
+        if older.iter().all(|it| it.file.len().is_ok_and(|len| len == it.size)) {
+            let copy_back = |it: &Segment| copy(&self.disk, &it.file, 0..it.size, &it.path);
+            let _ = older.iter().rev().try_for_each(copy_back);
         }
         Ok(saved)
     }
