@@ -1,10 +1,14 @@
-//! The controllers that a node's configuration or its metadata names.
+//! The controllers that a node's configuration, its metadata or the operator's session names.
 
+use crate::args::Parsed;
+use crate::command_config::client_options;
 use crate::failure::Failure;
+use crate::shadow::arguments::Bootstrap;
 use quorate_base::NodeId;
-use quorate_client::host_port;
+use quorate_client::{Options, host_port};
 use quorate_config::StorageConfig;
 use quorate_config::address::parse_voter;
+use quorate_inspect::recover::{Answer, ProbeResult, probe};
 use quorate_metadata::Image;
 use quorate_storage::read_properties;
 use std::path::Path;
@@ -50,4 +54,30 @@ pub fn registered(image: &Image) -> Vec<Peer> {
             .map(|at| Peer { id: Some(it.id), address: host_port(&at.host, at.port) })
     });
     peers.collect()
+}
+
+/// Asks the addresses of `--cluster` or of the environment for a leader of this cluster, unless `probed` has one. The quorum may have moved to
+/// voters that no given file knows. Other responses do not count: these addresses may belong to brokers or to another cluster.
+pub fn add_leader_of_session(args: &Parsed, cluster_id: &str, probed: &mut Vec<ProbeResult>) {
+    let is_leader = |it: &ProbeResult| matches!(it.answer, Answer::Leader { .. });
+    if probed.iter().any(is_leader) {
+        return;
+    }
+    let ask = || {
+        let Some(Bootstrap { addresses, .. }) = Bootstrap::of_session(args)? else {
+            return Ok(None);
+        };
+        let client = client_options(args, &addresses, Options::default())?;
+        let mut answers =
+            addresses.into_iter().flat_map(|it| probe(&[(None, it)], cluster_id, &client));
+        Ok(answers.find(is_leader))
+    };
+    let found = ask().unwrap_or_else(|failure: Failure| {
+        eprintln!(
+            "note: the addresses of --cluster or of the environment were not asked: {}",
+            failure.message
+        );
+        None
+    });
+    probed.extend(found);
 }

@@ -268,7 +268,10 @@ fn ask(parsed: &Parsed, plan: &Plan, request: &Request) -> Result<Vec<ProbeResul
     let client = Options { client_id: "quorate-recover".to_owned(), ..Options::default() };
     let asked: Vec<String> = addresses.iter().map(|(_, address)| address.clone()).collect();
     let client = client_options(parsed, &asked, client)?;
-    Ok(probe(&addresses, &cluster.unwrap_or_default(), &client))
+    let cluster = cluster.unwrap_or_default();
+    let mut probed = probe(&addresses, &cluster, &client);
+    peers::add_leader_of_session(parsed, &cluster, &mut probed);
+    Ok(probed)
 }
 
 fn refusals(parsed: &Parsed, plan: &Plan, probed: &[ProbeResult]) -> Vec<String> {

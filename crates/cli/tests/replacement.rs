@@ -2,7 +2,7 @@
 
 use crate::quorum::added;
 use crate::support::running::{Running, alone, spawn};
-use crate::support::{Answer, Node, decides, quorate, wait_for};
+use crate::support::{Answer, Node, decides, quorate, quorate_with, wait_for};
 use quorate_inspect::{InspectOptions, inspect};
 use quorate_storage::{COMMITTED, FileDisk, MetaProperties};
 use std::fs;
@@ -169,4 +169,37 @@ fn log_in_a_later_epoch_than_the_quorum_is_compared() {
         copy(&old, &node.dir());
     });
     dry_run(&second, &first, &[]).assert_err(3, "with other settings");
+}
+
+#[test]
+fn quorum_is_found_at_the_address_of_the_session() {
+    let moved = alone(&[]);
+    let session = ("QUORATE_BOOTSTRAP", moved.address.as_str());
+    let (old, _) = alone(&[]).stop();
+    let meta = MetaProperties::load(&FileDisk, &old.dir()).unwrap().unwrap();
+    let dir = old.dir();
+    let recover = ["recover", dir.to_str().unwrap(), "--ignore-majority"];
+    quorate(&recover).assert_out(0, "This was a preview");
+    quorate_with(session, &recover).assert_err(3, "a leader exists");
+
+    let (new, home) = (Node::dynamic(2), tempfile::tempdir().unwrap());
+    fs::create_dir(home.path().join("quorate")).unwrap();
+    fs::write(
+        home.path().join("quorate/prod.properties"),
+        format!("bootstrap.servers={}", moved.address),
+    )
+    .unwrap();
+    let format = [
+        "storage",
+        "format",
+        "-t",
+        &meta.cluster_id,
+        "-c",
+        &new.file(),
+        "--standalone",
+        "--cluster",
+        "prod",
+    ];
+    quorate_with(("XDG_CONFIG_HOME", home.path().to_str().unwrap()), &format)
+        .assert_err(3, &moved.address);
 }

@@ -52,7 +52,7 @@ pub fn check(
     let asked: Vec<String> = others.iter().map(|it| it.address.clone()).collect();
     let client = client_options(args, &asked, client)?;
     // In parallel: each may take seconds, and all of them may be down.
-    let answers: Vec<_> = std::thread::scope(|scope| {
+    let mut answers: Vec<_> = std::thread::scope(|scope| {
         let ask = |it: &peers::Peer| {
             let (address, client) = ([(it.id, it.address.clone())], &client);
             scope.spawn(move || probe(&address, cluster_id, client))
@@ -61,6 +61,9 @@ pub fn check(
         let answers = running.into_iter().filter_map(|it| it.join().ok());
         answers.flatten().collect()
     });
+    if begins_alone {
+        peers::add_leader_of_session(args, cluster_id, &mut answers);
+    }
     for probed in answers {
         let (address, epoch) = match probed.answer {
             Answer::NotThisQuorum(why) if begins_alone => {

@@ -8,6 +8,7 @@
 mod directory;
 mod last_copy;
 mod membership;
+mod start;
 
 use super::change::{
     ChangeError, NewVoter, add_voter, advertised_listeners, check_addition, check_address,
@@ -32,9 +33,9 @@ use quorate_ops::replacement::{ALIVE, Step, fetched_while_watched, next_step};
 use quorate_ops::{ObservedQuorum, Replica, stop_controller};
 use quorate_protocol::ErrorCode;
 use quorate_storage::{COMMITTED, read_properties};
+use start::start;
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 /// How long another controller may take to accept a connection.
@@ -124,7 +125,7 @@ pub fn replace(args: &Parsed) -> Result<(), Failure> {
     // The leader may still remember a fetch of the process that has just stopped.
     let is_stopped = local.holder.is_none();
     if is_stopped {
-        start(args, id)?;
+        start(args, id, quorum.left_ms())?;
     }
     complete(args, &quorum, &new, is_stopped)?;
     outln!("Controller {id} is a voter again, with directory id {}.", new.directory_id);
@@ -478,7 +479,7 @@ fn complete(
         let changed = match &step {
             Step::Done => return Ok(()),
             Step::Start if told.is_none() && !is_started => {
-                start(args, id)?;
+                start(args, id, quorum.left_ms())?;
                 Ok(())
             }
             Step::Start => Ok(()),
@@ -549,24 +550,4 @@ fn complete(
         }
         std::thread::sleep(LOOK_INTERVAL);
     }
-}
-
-/// Runs the operator's command, or asks the operator to start the controller.
-fn start(args: &Parsed, id: NodeId) -> Result<(), Failure> {
-    let Some(command) = args.value("start") else {
-        outln!(
-            "START CONTROLLER {id} NOW, such as by `systemctl start quorate` in another terminal. This command \
-             waits for it, and then makes it a voter."
-        );
-        return Ok(());
-    };
-    outln!("Starting controller {id}: {command}");
-    let status = Command::new("sh").args(["-c", command]).status()?;
-    if status.success() {
-        return Ok(());
-    }
-    Err(Failure::failed(format!(
-        "the command that was to start the controller failed ({status}). Start it, and run this again: it \
-         goes on from here"
-    )))
 }
