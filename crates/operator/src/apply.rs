@@ -1,5 +1,6 @@
 //! Executes the changes of a plan.
 
+use crate::absence::GetIfExists;
 use crate::cluster::Memory;
 use crate::conditions::{kafka_json, pool_json, rebalance_json};
 use crate::objects::{
@@ -215,12 +216,7 @@ async fn write_rebalance(
 /// Publishes the events of a change, or without one those of the cluster.
 /// Events of a rebalance also go to the `Kafka` resource. Events of a pool do not, because that
 /// resource already has the pool's warnings. A failed event is not sent again: the status has the same text.
-pub async fn publish(
-    place: &Place,
-    snapshot: &Snapshot,
-    change: Option<&Change>,
-    events: &[Event],
-) {
+pub fn publish(place: &Place, snapshot: &Snapshot, change: Option<&Change>, events: &[Event]) {
     let kafka = (Kind::Kafka, Some(&snapshot.kafka));
     let subjects = match change {
         Some(Change::WriteRebalance(uid, _)) => {
@@ -248,7 +244,7 @@ pub async fn publish(
                 "lastTimestamp": now,
                 "count": 1,
             });
-            if let Err(why) = create_once(place, event).await {
+            if let Err(why) = place.events.push(event) {
                 warn!(cluster = place.cluster, "cannot publish the event {reason:?}: {why}");
             }
         }
@@ -278,7 +274,7 @@ where
     let is_possible = name.len() <= 253
         && name.starts_with(|it: char| it.is_ascii_alphanumeric())
         && name.chars().all(|it| it.is_ascii_alphanumeric() || ".-".contains(it));
-    if is_possible { api.get_opt(name).await.map_err(text) } else { Ok(None) }
+    if is_possible { api.get_if_exists(name).await.map_err(text) } else { Ok(None) }
 }
 
 fn already_exists(error: &kube::Error) -> bool {

@@ -20,6 +20,8 @@ const PLAN_TIMEOUT: Duration = Duration::from_secs(60);
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Larger than any response that the operator requests.
 const BODY_MAX: usize = 16 * 1024 * 1024;
+/// A part of the balancer's error if a request's task has begun and failed. A repetition gets the same error, and later a new execution.
+const HAS_FAILED: &str = "To begin again, first request a new plan";
 
 struct Reply {
     status: u16,
@@ -63,8 +65,16 @@ pub async fn tasks(balancer: Option<&Balancer>, ids: &[TaskId]) -> BalancerState
         Ok(reply) => return unavailable(message(&reply)),
         Err(why) => return unavailable(why),
     };
+    states_of_tasks(&reply)
+}
+
+fn states_of_tasks(reply: &Reply) -> BalancerState {
+    // A task that is missing from the list ends its rebalance, so no other response may count as an empty list.
+    let Some(listed) = reply.body["userTasks"].as_array() else {
+        return BalancerState::Unavailable("its response has no list of tasks".to_owned());
+    };
     let mut tasks = BTreeMap::new();
-    for task in reply.body["userTasks"].as_array().into_iter().flatten() {
+    for task in listed {
         let Some(id) = task["UserTaskId"].as_str() else { continue };
         let status = match task["Status"].as_str() {
             Some("Completed") => TaskStatus::Completed,
@@ -90,16 +100,19 @@ pub async fn plan(
         Ok(Reply { status: 200 | 202, task: Some(task), body }) => {
             (Response::Task(task), Some(body).filter(|it| it["summary"].is_object()))
         }
-        Ok(reply) => {
-            let why = message(&reply);
-            // All other errors may pass: the loads are not known yet, another execution runs, or Kafka is unreachable.
-            let is_final = (reply.status < 500 && refusing_epoch(&why).is_none())
-                || why.contains("IllegalArgumentException")
-                || why.contains("OptimizationFailureException");
-            (if is_final { Response::Refused(why) } else { Response::NotYet(why) }, None)
-        }
+        Ok(reply) => (refusal(&reply, executes), None),
         Err(why) => (Response::NotYet(why), None),
     }
+}
+
+fn refusal(reply: &Reply, executes: bool) -> Response {
+    let why = message(reply);
+    // All other errors may pass: the loads are not known yet, another execution runs, or Kafka is unreachable.
+    let is_final = (reply.status < 500 && refusing_epoch(&why).is_none())
+        || why.contains("IllegalArgumentException")
+        || why.contains("OptimizationFailureException")
+        || (executes && why.contains(HAS_FAILED));
+    if is_final { Response::Refused(why) } else { Response::NotYet(why) }
 }
 
 /// The plan of a task. The response to its request has none if the plan took long, and is lost with the operator's process.
@@ -173,4 +186,29 @@ async fn send(
     let late = || format!("no response within {} s", limit.as_secs());
     let reply = timeout(limit, sending).await.unwrap_or_else(|_| Err(late()));
     reply.map_err(|why| format!("{address}: {why}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn failed_execution_is_not_requested_again() {
+        let source = include_str!("../../balancer-server/src/api/operate.rs");
+        assert!(source.contains(HAS_FAILED), "the balancer's message has changed");
+        let is_final = |why: &str, executes| {
+            let reply = Reply { status: 500, task: None, body: json!({ "errorMessage": why }) };
+            matches!(refusal(&reply, executes), Response::Refused(_))
+        };
+        assert!(is_final(HAS_FAILED, true));
+        assert!(!is_final(HAS_FAILED, false) && !is_final("Kafka is unreachable", true));
+    }
+
+    #[test]
+    fn unreadable_response_is_no_empty_list_of_tasks() {
+        let state = |body| states_of_tasks(&Reply { status: 200, task: None, body });
+        assert!(matches!(state(Value::Null), BalancerState::Unavailable(_)));
+        assert!(matches!(state(json!({ "userTasks": [] })), BalancerState::Tasks(_)));
+    }
 }

@@ -1,5 +1,6 @@
 //! The task of one Kafka cluster: it reads, plans and executes, again and again.
 
+use crate::absence::GetIfExists;
 use crate::apply::{apply, publish, text, write_status};
 use crate::authority::Purpose;
 use crate::balancer::{self, Balancer};
@@ -21,7 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use tokio::sync::{Notify, mpsc};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
 /// The pause while the balancer or Kafka has work to finish. They do not notify the operator.
@@ -161,6 +162,7 @@ pub async fn run(place: Place, changed: Arc<Notify>) {
         let epoch = place.tenure.held().await;
         let result = pass(&place, epoch, &mut memory, &mut pacer).await;
         place.metrics.count_pass(&place.cluster, "nodes", result.is_err());
+        let fails_again = result.is_err() && !last_error.is_empty();
         let pause = match result {
             Ok(Some(pause)) => {
                 last_error.clear();
@@ -179,9 +181,17 @@ pub async fn run(place: Place, changed: Arc<Notify>) {
                 BUSY
             }
         };
-        // After the pause, or as soon as something changes.
-        let _ = timeout(pause, changed.notified()).await;
+        wait(pause, &changed, fails_again).await;
     }
+}
+
+/// Returns after the pause, or as soon as something changes. A change does not shorten the pause after a repeated failure: if its
+/// text varies, each pass writes the status, and so would start the next one.
+async fn wait(pause: Duration, changed: &Notify, fails_again: bool) {
+    if fails_again {
+        return sleep(pause).await;
+    }
+    let _ = timeout(pause, changed.notified()).await;
 }
 
 /// Makes and executes one plan. Returns how long to wait before the next one; `None` if nothing is left of the cluster.
@@ -211,7 +221,7 @@ async fn pass(
         (snapshot.rebalances, snapshot.seen.rebalances) = held;
     }
     memory.complete(&mut snapshot.seen);
-    announce(place, &snapshot, memory).await;
+    announce(place, &snapshot, memory);
     // All certificates are renewed before the first restart, so that no broker restarts twice.
     match renew_certificates(place, &snapshot, memory.now()).await {
         Ok(true) => return Ok(Some(Duration::ZERO)),
@@ -248,7 +258,7 @@ async fn pass(
             }
         } else if !matches!(change, Change::Request(_)) {
             info!(cluster = place.cluster, "{}", describe(change));
-            publish(place, &snapshot, Some(change), &events(&snapshot.seen, change)).await;
+            publish(place, &snapshot, Some(change), &events(&snapshot.seen, change));
         }
     }
     execution.finish(&changes, || (snapshot.rebalances, snapshot.seen.rebalances.clone()));
@@ -293,14 +303,14 @@ async fn report_stall(
     apply(place, snapshot, memory, &status)
         .await
         .map_err(|it| format!("{why}; cannot write the status: {it}"))?;
-    publish(place, snapshot, Some(&status), &events(&snapshot.seen, &status)).await;
+    publish(place, snapshot, Some(&status), &events(&snapshot.seen, &status));
     Ok(())
 }
 
 /// Puts into the status why no plan can be made.
 async fn report_unobserved(place: &Place, why: &str, now: Now) -> Result<(), kube::Error> {
     let api = Kind::Kafka.api(&place.client, &place.namespace);
-    let Some(mut kafka) = api.get_opt(&place.cluster).await? else { return Ok(()) };
+    let Some(mut kafka) = api.get_if_exists(&place.cluster).await? else { return Ok(()) };
     let before = &kafka.data["status"];
     let Some(status) = kafka_status(before).and_then(|it| unobserved(&it, why)) else {
         return Ok(());
@@ -311,11 +321,11 @@ async fn report_unobserved(place: &Place, why: &str, now: Now) -> Result<(), kub
 }
 
 /// Publishes why the operator keeps out of a cluster, whenever that changes.
-async fn announce(place: &Place, snapshot: &Snapshot, memory: &mut Memory) {
+fn announce(place: &Place, snapshot: &Snapshot, memory: &mut Memory) {
     let notice = notice(&snapshot.seen);
     if let Some(new) = notice.as_ref().filter(|_| notice != memory.notice) {
         warn!(cluster = place.cluster, "{}", new.message);
-        publish(place, snapshot, None, notice.as_slice()).await;
+        publish(place, snapshot, None, notice.as_slice());
     }
     memory.notice = notice;
 }
@@ -439,4 +449,14 @@ fn describe(change: &Change) -> String {
         Change::HoldPool(name, false) => format!("remove the finalizer from pool {name}"),
         Change::Unregister(broker) => format!("unregister broker {broker}"),
     }
+}
+
+#[cfg(test)]
+#[tokio::test]
+async fn change_does_not_hasten_a_repeated_failure() {
+    use futures::FutureExt;
+    let changed = Notify::new();
+    changed.notify_one();
+    assert!(wait(IDLE, &changed, true).now_or_never().is_none());
+    assert!(wait(IDLE, &changed, false).now_or_never().is_some());
 }

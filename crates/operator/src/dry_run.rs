@@ -1,6 +1,7 @@
 //! Shows what an adoption or a hand-back would do. It only reads.
 
 use crate::cluster::Memory;
+use crate::event_queue::EventQueue;
 use crate::lease::Tenure;
 use crate::manifests::Images;
 use crate::metrics::Metrics;
@@ -20,6 +21,7 @@ pub async fn dry_run(
     cluster: &str,
 ) -> Result<(String, bool), String> {
     let place = Place {
+        events: EventQueue::start(client.clone(), namespace),
         client,
         namespace: namespace.to_owned(),
         cluster: cluster.to_owned(),

@@ -1,5 +1,6 @@
 //! The task that manages the topics and users of one cluster. It is separate, so that many topics delay no restart.
 
+use crate::absence::GetIfExists;
 use crate::apply::{text, write_finalizer, write_status};
 use crate::broker_line::BrokerLine;
 use crate::conditions::entity_json;
@@ -44,15 +45,18 @@ pub struct Pass<'a> {
     brokers: BrokerLine<Admin>,
     options: Options,
     pause: Duration,
+    /// Whether the last pause has ended by itself, and not by a change.
+    has_rested: bool,
 }
 
 /// Works while this process holds the lease, until the cluster has no topic or user. `changed` signals that an object has changed.
 pub async fn run(place: Place, store: TopicStore, changed: Arc<Notify>) {
     let (mut stored, mut passwords) = (StoredTopics::new(store), users::Passwords::default());
-    let (mut last_error, mut failures) = (None, 0);
+    let (mut last_error, mut failures, mut has_rested) = (None, 0, true);
     loop {
         let epoch = place.tenure.held().await;
-        let result = pass(&place, epoch, &mut stored, &mut passwords, &mut failures).await;
+        let result =
+            pass(&place, epoch, has_rested, &mut stored, &mut passwords, &mut failures).await;
         place.metrics.count_pass(&place.cluster, "topics-and-users", result.is_err());
         let error = result.clone().err();
         if let Some(why) = error.as_ref().filter(|_| error != last_error) {
@@ -60,7 +64,7 @@ pub async fn run(place: Place, store: TopicStore, changed: Arc<Notify>) {
         }
         last_error = error;
         match result.unwrap_or(Some(RETRY)) {
-            Some(pause) => drop(timeout(pause, changed.notified()).await),
+            Some(pause) => has_rested = timeout(pause, changed.notified()).await.is_err(),
             None => return,
         }
     }
@@ -70,19 +74,22 @@ pub async fn run(place: Place, store: TopicStore, changed: Arc<Notify>) {
 async fn pass(
     place: &Place,
     epoch: u32,
+    has_rested: bool,
     stored: &mut StoredTopics,
     passwords: &mut users::Passwords,
     failures: &mut usize,
 ) -> Result<Option<Duration>, String> {
-    let topics = stored.all(&place.cluster).await?;
+    let topics = stored.all(&place.cluster).await;
     let mut users = place.resources(Kind::KafkaUser).await?;
-    measure(place, Kind::KafkaTopic, topics.iter().map(Arc::as_ref));
+    if let Ok(topics) = &topics {
+        measure(place, Kind::KafkaTopic, topics.iter().map(Arc::as_ref));
+    }
     measure(place, Kind::KafkaUser, users.iter());
-    if topics.is_empty() && users.is_empty() {
+    if users.is_empty() && topics.as_ref().map_err(String::clone)?.is_empty() {
         return Ok(None);
     }
     let api = Kind::Kafka.api(&place.client, &place.namespace);
-    let kafka = api.get_opt(&place.cluster).await.map_err(text)?;
+    let kafka = api.get_if_exists(&place.cluster).await.map_err(text)?;
     let kafka = kafka.filter(|it| it.metadata.deletion_timestamp.is_none());
     if let Some(kafka) = &kafka
         && !is_in_charge(place, kafka, &mut users).await?
@@ -120,11 +127,15 @@ async fn pass(
         pause: if image.is_ok() { IDLE } else { RETRY },
         image,
         epoch,
+        has_rested,
         brokers: BrokerLine::new(brokers.into_values().collect(), *failures),
         options,
     };
     let of_users = users::reconcile(&mut pass, users, passwords).await;
-    let of_topics = topics::reconcile(&mut pass, topics, stored).await;
+    let of_topics = match topics {
+        Ok(topics) => topics::reconcile(&mut pass, topics, stored).await,
+        Err(why) => Err(why),
+    };
     *failures = pass.brokers.failures;
     of_topics.and(of_users)?;
     Ok(Some(pass.pause))
@@ -138,7 +149,7 @@ async fn is_in_charge(
     users: &mut [DynamicObject],
 ) -> Result<bool, String> {
     let maps: Api<ConfigMap> = Api::namespaced(place.client.clone(), &place.namespace);
-    let map = maps.get_opt(&queue_name(&place.cluster)).await.map_err(text)?;
+    let map = maps.get_if_exists(&queue_name(&place.cluster)).await.map_err(text)?;
     // A cluster of Strimzi has no queue.
     let stored = map.as_ref().and_then(|it| it.data.as_ref()?.get(QUEUE));
     let Some(queue) = stored.map(|it| Queue::from_json(it)).transpose()? else { return Ok(false) };
@@ -162,6 +173,19 @@ fn measure<'a>(place: &Place, kind: Kind, all: impl Iterator<Item = &'a DynamicO
         kind.name(),
         Some(not_ready.count() as u64),
     );
+}
+
+/// Whether two statuses are the same without the messages of their conditions.
+fn differs_only_in_text(one: &Value, other: &Value) -> bool {
+    let without_text = |status: &Value| {
+        let mut status = status.clone();
+        let conditions = status.get_mut("conditions").and_then(Value::as_array_mut);
+        for condition in conditions.into_iter().flatten().filter_map(Value::as_object_mut) {
+            condition.remove("message");
+        }
+        status
+    };
+    without_text(one) == without_text(other)
 }
 
 /// The finalizer of a kind, and the field of its status that has the claim.
@@ -247,7 +271,9 @@ impl Pass<'_> {
             if let Some(fields) = json.as_object_mut() {
                 fields.retain(|_, it| !it.is_null());
             }
-            if json == *before {
+            // The text of a failure may differ each time, and each write begins another pass.
+            let can_wait = matches!(step, Step::Send(_)) && !self.has_rested;
+            if json == *before || can_wait && differs_only_in_text(&json, before) {
                 return;
             }
             write_status(self.place, kind, object, json).await
@@ -261,4 +287,17 @@ impl Pass<'_> {
             self.pause = self.pause.min(RETRY);
         }
     }
+}
+
+#[cfg(test)]
+#[test]
+fn failure_with_another_text_is_the_same_failure() {
+    let status = |generation: u32, reason: &str, message: &str| json!({ "observedGeneration": generation, "conditions": [{ "reason": reason, "message": message }] });
+    let is_same = |other| differs_only_in_text(&status(1, "ChangeFailed", "port 40001"), &other);
+    assert!(is_same(status(1, "ChangeFailed", "port 40002")));
+    assert!(
+        !is_same(status(2, "ChangeFailed", ""))
+            && !is_same(status(1, "Completed", ""))
+            && !is_same(Value::Null)
+    );
 }

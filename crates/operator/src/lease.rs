@@ -1,5 +1,6 @@
 //! Keeps the lease `quorate-operator`, or waits for it.
 
+use crate::absence::GetIfExists;
 use crate::apply::text;
 use crate::objects::MANAGER;
 use k8s_openapi::api::coordination::v1::{Lease as Object, LeaseSpec};
@@ -16,8 +17,10 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
-const RENEWAL_PAUSE: Duration = Duration::from_secs(3);
-const RENEWAL_TIMEOUT: Duration = Duration::from_secs(5);
+/// From the start of one renewal to that of the next.
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(3);
+/// For both requests of a renewal. After one that hangs, the next still has two seconds before the lease runs out.
+const RENEWAL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Tells whether this process holds the lease.
 #[derive(Clone)]
@@ -89,7 +92,7 @@ pub fn compete(api: Api<Object>, identity: String) -> Tenure {
                 }
             }
             last = Some(result);
-            sleep(RENEWAL_PAUSE).await;
+            sleep(RENEWAL_INTERVAL.saturating_sub(sent.elapsed())).await;
         }
     });
     tenure
@@ -102,7 +105,7 @@ async fn renew(
     refused_by: Option<u32>,
     started: Instant,
 ) -> Result<Option<u32>, String> {
-    let object = api.get_opt(MANAGER).await.map_err(text)?;
+    let object = api.get_if_exists(MANAGER).await.map_err(text)?;
     let stored = object.as_ref().map(|object| {
         let spec = object.spec.clone().unwrap_or_default();
         let epoch = spec.lease_transitions.unwrap_or_default().unsigned_abs();
@@ -138,4 +141,17 @@ async fn renew(
     written.map_err(text)?;
     elector.written(&lease);
     Ok(Some(lease.epoch))
+}
+
+#[cfg(test)]
+#[tokio::test]
+async fn lease_is_taken_although_each_request_takes_seconds() {
+    let slow = tower::service_fn(|_| async {
+        sleep(Duration::from_millis(2600)).await;
+        let lease = r#"{"metadata":{"resourceVersion":"1"},"spec":{"holderIdentity":"me"}}"#;
+        Ok::<_, std::io::Error>(hyper::Response::new(kube::client::Body::from(Vec::from(lease))))
+    });
+    let tenure =
+        compete(Api::default_namespaced(kube::Client::new(slow, "kafka")), "me".to_owned());
+    assert!(timeout(Duration::from_secs(90), tenure.held()).await.is_ok());
 }

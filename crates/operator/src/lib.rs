@@ -4,6 +4,7 @@
 //! its own, so a cluster that does not respond delays no other.
 #![forbid(unsafe_code)]
 
+mod absence;
 mod apply;
 mod authority;
 mod balancer;
@@ -20,6 +21,7 @@ mod definitions;
 mod disks;
 mod dry_run;
 mod entities;
+mod event_queue;
 mod exposure;
 mod fields;
 mod identities;

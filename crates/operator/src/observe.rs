@@ -1,5 +1,6 @@
 //! Reads everything that a plan depends on.
 
+use crate::absence::GetIfExists;
 use crate::apply::{find, text};
 use crate::balancer::{self, Balancer};
 use crate::claims::{self, Claims};
@@ -7,6 +8,7 @@ use crate::cluster::Memory;
 use crate::conditions::kafka_status;
 use crate::credentials::{BalancerLogin, Credentials};
 use crate::disks::DISKS_PATIENCE;
+use crate::event_queue::EventQueue;
 use crate::exposure::{self, Exposure};
 use crate::kafka_reader::{KafkaReader, RunningKafka};
 use crate::lease::Tenure;
@@ -48,6 +50,7 @@ pub struct Place {
     pub images: Images,
     pub tenure: Tenure,
     pub metrics: Metrics,
+    pub events: EventQueue,
     /// Follows Kafka's metadata for both tasks of the cluster.
     pub reader: Arc<Mutex<KafkaReader>>,
 }
@@ -166,14 +169,14 @@ async fn resources(place: &Place, epoch: u32) -> Result<Snapshot, String> {
     let mut seen = Observed { epoch, ..Observed::default() };
     // The queue is read first: so everything else is at least as new.
     let maps: Api<ConfigMap> = Api::namespaced(client.clone(), namespace);
-    let queue = maps.get_opt(&queue_name(cluster)).await.map_err(text)?;
+    let queue = maps.get_if_exists(&queue_name(cluster)).await.map_err(text)?;
     match queue.as_ref().and_then(|it| it.data.as_ref()?.get(QUEUE)).map(|it| Queue::from_json(it))
     {
         Some(Ok(queue)) => seen.queue = queue,
         Some(Err(why)) => seen.unreadable_queue = Some(why),
         None => {}
     }
-    let kafka = Kind::Kafka.api(client, namespace).get_opt(cluster).await.map_err(text)?;
+    let kafka = Kind::Kafka.api(client, namespace).get_if_exists(cluster).await.map_err(text)?;
     let is_gone = kafka.is_none();
     let mut kafka = kafka.unwrap_or_else(|| DynamicObject::new(cluster, &Kind::Kafka.resource()));
     let pools = place.resources(Kind::KafkaNodePool).await?.into_iter();

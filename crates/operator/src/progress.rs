@@ -1,5 +1,6 @@
 //! The ConfigMap with the loads and the progress of a `KafkaRebalance`. It has Strimzi's name and keys.
 
+use crate::absence::GetIfExists;
 use crate::apply::text;
 use crate::objects::Kind;
 use crate::observe::Place;
@@ -109,7 +110,7 @@ pub async fn write(
     let (name, entries) = (rebalance.name_any(), entries(status, result, executor, now_ms));
     let owners = Vec::from_iter(rebalance.owner_ref(&Kind::KafkaRebalance.resource()));
     let api: Api<ConfigMap> = Api::namespaced(place.client.clone(), &place.namespace);
-    let Some(old) = api.get_opt(&name).await.map_err(text)? else {
+    let Some(old) = api.get_if_exists(&name).await.map_err(text)? else {
         let data =
             entries.into_iter().filter_map(|(key, it)| Some((key.to_owned(), it?))).collect();
         let mut map = ConfigMap { data: Some(data), ..ConfigMap::default() };

@@ -1,5 +1,6 @@
 //! Reads what Strimzi has created for a cluster, and executes the steps of an adoption or hand-back.
 
+use crate::absence::{lacks_group, missing_object};
 use crate::apply::{only, text};
 use crate::authority::{KEY_GENERATION, Purpose};
 use crate::identities::balancer_name;
@@ -46,31 +47,35 @@ pub fn marks(kafka: &DynamicObject) -> Strimzi {
     }
 }
 
+fn resource_of(workload: &Workload) -> ApiResource {
+    match workload {
+        Workload::PodSet(_) => {
+            ApiResource::from_gvk(&GroupVersionKind::gvk("core.strimzi.io", "v1", "StrimziPodSet"))
+        }
+        Workload::Deployment(_) => ApiResource::erase::<Deployment>(&()),
+        Workload::Service(_) => ApiResource::erase::<Service>(&()),
+    }
+}
+
 impl Place {
     fn workload_api(&self, workload: &Workload) -> Api<DynamicObject> {
-        let resource = match workload {
-            Workload::PodSet(_) => ApiResource::from_gvk(&GroupVersionKind::gvk(
-                "core.strimzi.io",
-                "v1",
-                "StrimziPodSet",
-            )),
-            Workload::Deployment(_) => ApiResource::erase::<Deployment>(&()),
-            Workload::Service(_) => ApiResource::erase::<Service>(&()),
-        };
-        Api::namespaced_with(self.client.clone(), &self.namespace, &resource)
+        Api::namespaced_with(self.client.clone(), &self.namespace, &resource_of(workload))
     }
 
     /// The cluster's objects of one kind. A kind that Kubernetes does not know has none.
     async fn workloads(&self, kind: fn(String) -> Workload) -> Result<Workloads, String> {
         let of_cluster = ListParams::default().labels(&selector(&self.cluster));
-        match self.workload_api(&kind(String::new())).list_metadata(&of_cluster).await {
+        let any = kind(String::new());
+        match self.workload_api(&any).list_metadata(&of_cluster).await {
             Ok(all) => {
                 let entry = |it: &_| {
                     (kind(ResourceExt::name_any(it)), ResourceExt::uid(it).unwrap_or_default())
                 };
                 Ok(all.iter().map(entry).collect())
             }
-            Err(kube::Error::Api(status)) if status.code == 404 => Ok(Workloads::new()),
+            Err(error) if lacks_group(&self.client, &resource_of(&any).group, &error).await => {
+                Ok(Workloads::new())
+            }
             Err(error) => Err(text(error)),
         }
     }
@@ -229,10 +234,7 @@ pub async fn apply(place: &Place, snapshot: &Snapshot, step: &AdoptionStep) -> R
             pods.delete(&balancer_name(&place.cluster), &DeleteParams::default()).await.map(drop)
         }
     };
-    result.or_else(|error| match error {
-        kube::Error::Api(status) if status.code == 404 => Ok(()),
-        error => Err(text(error)),
-    })
+    result.or_else(|error| if missing_object(&error).is_some() { Ok(()) } else { Err(text(error)) })
 }
 
 /// A step in one line of the log.

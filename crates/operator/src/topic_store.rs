@@ -3,6 +3,7 @@
 //! The store may be behind. That is safe, because each write names the version that was read, and a request to Kafka is sent only
 //! after Kubernetes has confirmed that version.
 
+use crate::absence::GetIfExists;
 use crate::apply::text;
 use crate::objects::{CLUSTER, Kind};
 use crate::observe::Place;
@@ -11,6 +12,11 @@ use kube::api::DynamicObject;
 use kube::runtime::reflector::Store;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, timeout_at};
+
+/// How long a task waits for the first list. After that, it manages the users without it.
+const LIST_PATIENCE: Duration = Duration::from_secs(10);
 
 /// The topics of all clusters.
 pub type TopicStore = Store<DynamicObject>;
@@ -30,17 +36,25 @@ pub struct StoredTopics {
     store: TopicStore,
     /// The versions that this process has replaced and the store still has, by the resource's name.
     replaced: BTreeMap<String, Option<String>>,
+    waits_until: Instant,
 }
 
 impl StoredTopics {
     /// Reads from this store.
     pub fn new(store: TopicStore) -> StoredTopics {
-        StoredTopics { store, replaced: BTreeMap::new() }
+        StoredTopics {
+            store,
+            replaced: BTreeMap::new(),
+            waits_until: Instant::now() + LIST_PATIENCE,
+        }
     }
 
-    /// The resources of the cluster, by name. Waits until the watch has listed all of them once.
+    /// The resources of the cluster, by name. Fails until the watch has listed all of them once.
     pub async fn all(&mut self, cluster: &str) -> Result<Vec<Arc<DynamicObject>>, String> {
-        self.store.wait_until_ready().await.map_err(|_| "the watch of topics has ended")?;
+        let listed = timeout_at(self.waits_until, self.store.wait_until_ready()).await;
+        let listed =
+            listed.map_err(|_| "Kubernetes has not listed the KafkaTopic resources yet")?;
+        listed.map_err(|_| "the watch of topics has ended")?;
         let is_own =
             |it: &DynamicObject| it.labels().get(CLUSTER).is_some_and(|name| name == cluster);
         let mut all = self.store.state_filter(is_own);
@@ -67,7 +81,7 @@ impl StoredTopics {
 /// Asks Kubernetes whether the resource is still as the store has it.
 pub async fn is_current(place: &Place, object: &DynamicObject) -> Result<bool, String> {
     let api = Kind::KafkaTopic.api(&place.client, &place.namespace);
-    let found = api.get_opt(&object.name_any()).await.map_err(text)?;
+    let found = api.get_if_exists(&object.name_any()).await.map_err(text)?;
     Ok(found.is_some_and(|it| it.metadata.resource_version == object.metadata.resource_version))
 }
 
@@ -82,6 +96,16 @@ mod tests {
         let labels = json!({ CLUSTER: cluster });
         let metadata = json!({ "name": name, "labels": labels, "resourceVersion": version });
         serde_json::from_value(json!({ "metadata": metadata })).unwrap()
+    }
+
+    #[tokio::test]
+    async fn missing_list_is_an_error_until_it_arrives() {
+        let mut writer = Writer::new(Kind::KafkaTopic.resource());
+        let mut stored =
+            StoredTopics { waits_until: Instant::now(), ..StoredTopics::new(writer.as_reader()) };
+        assert!(stored.all("my").await.is_err_and(|it| it.contains("has not listed")));
+        writer.apply_watcher_event(&Event::InitDone);
+        assert_eq!(stored.all("my").await, Ok(Vec::new()));
     }
 
     #[tokio::test]

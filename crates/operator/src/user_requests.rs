@@ -19,6 +19,11 @@ use std::collections::BTreeMap;
 
 /// How often a password is hashed: Kafka's default.
 pub const ITERATIONS: u16 = 4096;
+/// A controller refuses a request that would write more than 10,000 records.
+const ACLS_PER_REQUEST: usize = 1000;
+/// Kafka's numbers for the permission of an ACL.
+const DENY: i8 = 2;
+const ALLOW: i8 = 3;
 
 /// Executes a request for the user with this name in Kafka.
 pub fn send(
@@ -30,11 +35,22 @@ pub fn send(
     match request {
         UserRequest::SetPassword => set_password(admin, user, Some(password)),
         UserRequest::DeletePassword => set_password(admin, user, None),
-        UserRequest::AddAcls(acls) => add_acls(admin, user, &acls),
-        UserRequest::RemoveAcls(acls) => remove_acls(admin, user, &acls),
+        UserRequest::AddAcls(acls) => in_parts(acls, DENY, |it| add_acls(admin, user, it)),
+        UserRequest::RemoveAcls(acls) => in_parts(acls, ALLOW, |it| remove_acls(admin, user, it)),
         UserRequest::SetQuotas(quotas) => set_quotas(admin, user, &quotas),
         UserRequest::WriteSecret => Err(ClientError::Unexpected("Kafka has no Secrets".to_owned())),
     }
+}
+
+/// Sends the ACLs with the permission `first` before the others. So the user may never do more between two requests than before or
+/// after all of them.
+fn in_parts(
+    mut acls: Vec<Acl>,
+    first: i8,
+    send: impl FnMut(&[Acl]) -> Result<(), ClientError>,
+) -> Result<(), ClientError> {
+    acls.sort_by_key(|it| it.permission != first);
+    acls.chunks(ACLS_PER_REQUEST).try_for_each(send)
 }
 
 fn set_password(admin: &mut Admin, user: &str, password: Option<&str>) -> Result<(), ClientError> {
@@ -123,4 +139,25 @@ fn set_quotas(
             it.error_message.as_ref(),
         )
     })
+}
+
+#[cfg(test)]
+#[test]
+fn many_acls_are_sent_in_parts_with_the_denials_first() {
+    let acl = |number: usize| Acl {
+        permission: [ALLOW, DENY][number % 2],
+        resource_type: 2,
+        resource_name: number.to_string(),
+        pattern_type: 3,
+        host: "*".to_owned(),
+        operation: 3,
+    };
+    let mut sent = Vec::new();
+    let send = |part: &[Acl]| {
+        assert!(part.len() <= 10_000);
+        sent.extend(part.iter().map(|it| it.permission));
+        Ok(())
+    };
+    in_parts((0..12_000).map(acl).collect(), DENY, send).unwrap();
+    assert_eq!(sent, [[DENY; 6000], [ALLOW; 6000]].concat());
 }

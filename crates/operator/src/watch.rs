@@ -3,6 +3,7 @@
 use crate::client::WATCH_SECONDS;
 use crate::cluster;
 use crate::entities;
+use crate::event_queue::EventQueue;
 use crate::kafka_reader::KafkaReader;
 use crate::lease;
 use crate::manifests::Images;
@@ -42,6 +43,7 @@ pub async fn run(
 ) {
     let tenure = lease::compete(Api::namespaced(client.clone(), namespace), identity);
     let metrics = Metrics::default();
+    let event_queue = EventQueue::start(client.clone(), namespace);
     if let Some(listener) = listener {
         let tenure = tenure.clone();
         tokio::spawn(metrics.clone().serve(listener, move || tenure.epoch().is_some()));
@@ -96,6 +98,7 @@ pub async fn run(
             images: images.clone(),
             tenure: tenure.clone(),
             metrics: metrics.clone(),
+            events: event_queue.clone(),
             reader: readers.entry(key.0.clone()).or_default().clone(),
         };
         let task = match key.1 {
