@@ -31,8 +31,22 @@ pub fn client_options(
     addresses: &[String],
     defaults: Options,
 ) -> Result<Options, Failure> {
+    options_with_node(args, args.values("config").next(), addresses, defaults)
+}
+
+/// The same without the node's file. Brokers do not take its login, and must not learn its secret.
+pub fn session_options(args: &Parsed, addresses: &[String]) -> Result<Options, Failure> {
+    options_with_node(args, None, addresses, Options::default())
+}
+
+fn options_with_node(
+    args: &Parsed,
+    node: Option<&str>,
+    addresses: &[String],
+    defaults: Options,
+) -> Result<Options, Failure> {
     let own = args.value("command-config").map(|file| (file, "--command-config"));
-    let node = || args.values("config").next().map(|file| (file, "--config"));
+    let node = || node.map(|file| (file, "--config"));
     let variable = std::env::var(VARIABLE).ok().filter(|file| !file.is_empty());
     let session = || variable.as_deref().map(|file| (file, VARIABLE));
     let cluster = match own.or_else(node) {

@@ -1,7 +1,7 @@
 //! The controllers that a node's configuration, its metadata or the operator's session names.
 
 use crate::args::Parsed;
-use crate::command_config::client_options;
+use crate::command_config::{client_options, session_options};
 use crate::failure::Failure;
 use crate::shadow::arguments::Bootstrap;
 use quorate_base::NodeId;
@@ -56,28 +56,31 @@ pub fn registered(image: &Image) -> Vec<Peer> {
     peers.collect()
 }
 
-/// Asks the addresses of `--cluster` or of the environment for a leader of this cluster, unless `probed` has one. The quorum may have moved to
-/// voters that no given file knows. Other responses do not count: these addresses may belong to brokers or to another cluster.
-pub fn add_leader_of_session(args: &Parsed, cluster_id: &str, probed: &mut Vec<ProbeResult>) {
-    let is_leader = |it: &ProbeResult| matches!(it.answer, Answer::Leader { .. });
-    if probed.iter().any(is_leader) {
+/// Also asks the controllers that `--cluster` or the environment leads to, unless `probed` has a leader. The quorum may have moved to voters
+/// that no given file knows. Brokers and other clusters are left out.
+pub fn add_session(args: &Parsed, cluster_id: &str, probed: &mut Vec<ProbeResult>) {
+    if probed.iter().any(|it| matches!(it.answer, Answer::Leader { .. })) {
         return;
     }
     let ask = || {
-        let Some(Bootstrap { addresses, .. }) = Bootstrap::of_session(args)? else {
-            return Ok(None);
-        };
-        let client = client_options(args, &addresses, Options::default())?;
-        let mut answers =
-            addresses.into_iter().flat_map(|it| probe(&[(None, it)], cluster_id, &client));
-        Ok(answers.find(is_leader))
+        let Some(session) = Bootstrap::of_session(args)? else { return Ok(Vec::new()) };
+        let mut client = session_options(args, &session.addresses)?;
+        let controllers = session.controllers(&client);
+        // The node's login goes to no address that a broker has named.
+        if controllers == session.addresses {
+            client = client_options(args, &controllers, Options::default())?;
+        }
+        let is_new = |address: &String| probed.iter().all(|it| it.address != *address);
+        let addresses = controllers.into_iter().filter(is_new);
+        Ok(probe(&Vec::from_iter(addresses.map(|it| (None, it))), cluster_id, &client))
     };
-    let found = ask().unwrap_or_else(|failure: Failure| {
+    let mut found = ask().unwrap_or_else(|failure: Failure| {
         eprintln!(
             "note: the addresses of --cluster or of the environment were not asked: {}",
             failure.message
         );
-        None
+        Vec::new()
     });
+    found.retain(|it| !matches!(it.answer, Answer::NotThisQuorum(_)));
     probed.extend(found);
 }

@@ -181,6 +181,9 @@ fn quorum_is_found_at_the_address_of_the_session() {
     let recover = ["recover", dir.to_str().unwrap(), "--ignore-majority"];
     quorate(&recover).assert_out(0, "This was a preview");
     quorate_with(session, &recover).assert_err(3, "a leader exists");
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let frozen = silent.local_addr().unwrap().to_string();
+    quorate_with((session.0, &frozen), &recover).assert_err(3, "does not respond");
 
     let (new, home) = (Node::dynamic(2), tempfile::tempdir().unwrap());
     fs::create_dir(home.path().join("quorate")).unwrap();
@@ -196,7 +199,8 @@ fn quorum_is_found_at_the_address_of_the_session() {
         &meta.cluster_id,
         "-c",
         &new.file(),
-        "--standalone",
+        "--initial-controllers",
+        "2@127.0.0.1:1:AAAAAAAAAAEAAAAAAAAAAg,3@127.0.0.1:2:AAAAAAAAAAEAAAAAAAAAAw",
         "--cluster",
         "prod",
     ];

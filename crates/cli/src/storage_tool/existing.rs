@@ -61,8 +61,8 @@ pub fn check(
         let answers = running.into_iter().filter_map(|it| it.join().ok());
         answers.flatten().collect()
     });
-    if begins_alone {
-        peers::add_leader_of_session(args, cluster_id, &mut answers);
+    if !matches!(voters, InitialVoters::None) {
+        peers::add_session(args, cluster_id, &mut answers);
     }
     for probed in answers {
         let (address, epoch) = match probed.answer {
@@ -88,23 +88,25 @@ pub fn check(
             Answer::Leader { address, epoch } => (address, epoch),
             Answer::AccessDenied(why) if begins_alone => {
                 let message = format!(
-                    "refused, nothing was written: a controller that {} names is running, and has rejected this command ({why}). Node {} \
-                     may begin a second quorum. Correct the login in that file. If that controller belongs to no quorum of \
+                    "refused, nothing was written: a node is running at {}, and has rejected this command ({why}). Node {} \
+                     may begin a second quorum. Correct the login in {}. If that controller belongs to no quorum of \
                      this cluster, add --no-probe",
-                    file.display(),
-                    config.node_id
+                    probed.address,
+                    config.node_id,
+                    file.display()
                 );
                 return Err(Failure { message, exit_code: 3 });
             }
             Answer::KnowsNoLeader(_) | Answer::Silent(_) if begins_alone => {
                 return Err(Failure {
                     message: format!(
-                        "refused, nothing was written: another controller of cluster {cluster_id} is running, and names no leader. \
+                        "refused, nothing was written: another controller of cluster {cluster_id} is running at {}, and names no leader. \
                          Node {} would begin a second quorum, and the cluster's metadata could be lost.\n\
                          - If node {} lost its disk: start the other controllers, then run quorate quorum replace-controller \
                          --config {}\n\
                          - If most disks are lost: quorate recover\n\
                          - If that controller belongs to no quorum: --no-probe",
+                        probed.address,
                         config.node_id,
                         config.node_id,
                         file.display()
