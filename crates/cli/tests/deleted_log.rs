@@ -90,7 +90,8 @@ fn controller_keeps_the_last_copy_until_it_can_write_it() {
         }
         fs::remove_file(&log).expect("removed");
         let (_, output) = server.end();
-        assert!(output.contains("has written the metadata again"), "{output}");
+        assert!(output.contains("has written the"), "{output}");
+        assert!(log.join("quorum-state").exists(), "{output}");
         assert!(node.start().ready.contains("role leader"));
         let files = fs::read_dir(&log).expect("it exists").map(|it| it.expect("readable").path());
         let bytes = Vec::from_iter(files.flat_map(|it| fs::read(it).expect("readable")));

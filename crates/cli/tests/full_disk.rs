@@ -55,6 +55,33 @@ ls -R "$1" >&2
 [ ! -e "$1"/log/meta.properties ] && [ ! -e "$1"/log/__cluster_metadata-0 ]
 "#;
 
+/// The log starts after 0. Its snapshot is deleted, and the disk has no room for it. The next appends fill it.
+const SNAPSHOT_DELETED: &str = r#"
+log=$1/log/__cluster_metadata-0
+printf 'metadata.log.segment.ms=1000\nmetadata.max.retention.bytes=1\n' >> "$1"/config
+"$0" server "$1"/config &
+while [ ! -e "$log"/leader-epoch-checkpoint ] || [ -e "$log"/00000000000000000000.log ]; do kill -0 $!; sleep 0.1; done
+kill $!; wait $! || true
+printf 'metadata.log.segment.ms=600000\nmetadata.max.idle.interval.ms=100\nmetadata.log.max.record.bytes.between.snapshots=9999999\n' >> "$1"/config
+said=$(mktemp)
+"$0" server "$1"/config 2> "$said" &
+until "$0" status -b 127.0.0.1:9093; do kill -0 $!; done
+kill -STOP $!
+rm -f "$log"/*.checkpoint
+cat /dev/zero > "$1"/rest || true
+kill -CONT $!
+until grep -q 'keeps running' "$said"; do kill -0 $!; sleep 0.1; done
+rm "$1"/rest "$said"
+wait $! || true
+"$0" server "$1"/config &
+until "$0" status -b 127.0.0.1:9093; do kill -0 $!; done
+"#;
+
+#[test]
+fn failed_append_does_not_end_the_process_with_the_last_snapshot() {
+    run(SNAPSHOT_DELETED);
+}
+
 const READ_ONLY: &str = r#"
 "$0" server "$1"/config &
 until "$0" status -b 127.0.0.1:9093; do kill -0 $!; done

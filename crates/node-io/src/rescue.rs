@@ -12,7 +12,7 @@ use std::ops::Range;
 /// Replaces the log by a snapshot of the applied records, and a segment with all later ones. Those may not be committed,
 /// but the node may have acknowledged them. Call it after the node's last step. `now_ms` is wall time.
 pub fn rescue(log: &mut LogWriter, copy: &MemoryCopy, now_ms: i64) -> Result<(), StorageError> {
-    log.put_back_directory()?;
+    log.prepare_replacement()?;
     let applied = copy.snapshot.id.offset;
     if applied > 0 {
         // The random number is only for the name of the temporary file.

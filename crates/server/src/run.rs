@@ -309,6 +309,7 @@ struct Server {
     core: JoinHandle<core::NodeExit>,
     disk: JoinHandle<()>,
     snapshots: JoinHandle<()>,
+    votes: VoteThread,
     audit: Arc<Audit>,
     observations: ObservationsWriter,
     lock: Box<dyn quorate_storage::DiskLock>,
@@ -453,10 +454,11 @@ impl Server {
             let node = NodeAccess { clock, core, log: reader, telemetry: telemetry.clone(), views };
             zk_migration::start(migration, &node_config.controller, config, node)?;
         }
+        let votes = VoteThread::start(VoteFiles(votes), queue.clone())?;
         let tools = CoreTools {
             clock,
             inbox,
-            votes: VoteThread::start(VoteFiles(votes), queue.clone())?,
+            votes: votes.clone(),
             disk,
             snapshots,
             source: source.clone(),
@@ -506,6 +508,7 @@ impl Server {
             core,
             disk: disk_thread,
             snapshots: snapshots_thread,
+            votes,
             audit,
             observations,
             lock,
@@ -534,7 +537,9 @@ impl Server {
             self.audit.close();
             self.observations.finish();
             let is_needed = || telemetry.holds_last_copy() && !telemetry.is_stopping();
-            (join_in_time(self.disk, is_needed), join_in_time(self.snapshots, || false))
+            let synced = join_in_time(self.disk, is_needed);
+            self.votes.finish();
+            (synced, join_in_time(self.snapshots, || false))
         });
         drop(self.lock);
         let (Some(synced), Some(written)) = (synced, written) else {

@@ -153,6 +153,8 @@ impl DiskFile for OsFile {
     fn has_name(&self, path: &Path) -> bool {
         match (self.0.metadata(), fs::metadata(path)) {
             (Ok(open), Ok(named)) => (open.dev(), open.ino()) == (named.dev(), named.ino()),
+            // Whatever has taken the directory's place may forbid a look.
+            (Ok(open), Err(_)) if open.nlink() == 0 => false,
             (_, Err(error)) => {
                 !matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
             }

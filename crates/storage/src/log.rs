@@ -89,6 +89,8 @@ pub struct LogWriter {
     /// A lower limit for segments than the configured one, if the retention has found that the disk is small.
     pub(crate) segment_bytes_for_disk: u64,
     poisoned: bool,
+    /// Whether the open files are whole, but have lost their names, and could not be written again.
+    has_unwritten_files: bool,
     /// As they were when the log was opened.
     volumes: Volumes,
 }
@@ -130,6 +132,7 @@ impl LogWriter {
             own_snapshots: OwnSnapshots::default(),
             segment_bytes_for_disk: u64::MAX,
             poisoned: false,
+            has_unwritten_files: false,
         };
         writer.write_epoch_checkpoint_if_room()?;
         Ok(writer)

@@ -11,6 +11,7 @@ mod log_race;
 mod old_files;
 mod owner;
 mod power_cut;
+mod refused_copy;
 mod removed_files;
 mod replaced_log;
 mod retention;

@@ -12,11 +12,11 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-fn open(root: &Path) -> NodeDir {
+pub fn open(root: &Path) -> NodeDir {
     try_open(root).expect("opened")
 }
 
-fn try_open(root: &Path) -> Result<NodeDir, StorageError> {
+pub fn try_open(root: &Path) -> Result<NodeDir, StorageError> {
     let config = NodeDirConfig {
         root: root.to_owned(),
         other_roots: Vec::new(),
@@ -28,7 +28,7 @@ fn try_open(root: &Path) -> Result<NodeDir, StorageError> {
     open_node_dir(Arc::new(FileDisk), &config, &mut Prng::new(1), 0)
 }
 
-fn with_three_batches(root: &Path) -> NodeDir {
+pub fn with_three_batches(root: &Path) -> NodeDir {
     let meta =
         MetaProperties { cluster_id: "c".to_owned(), node_id: NodeId(1), directory_id: None };
     meta.save(&FileDisk, root, 0).expect("formatted");
@@ -41,12 +41,12 @@ fn with_three_batches(root: &Path) -> NodeDir {
     node
 }
 
-fn write_own_snapshot(node: &NodeDir, id: OffsetAndEpoch) {
+pub fn write_own_snapshot(node: &NodeDir, id: OffsetAndEpoch) {
     let writer = node.snapshots.create(id, 0, 0, &SnapshotVoters::Static, &mut Prng::new(1));
     writer.unwrap().finish().unwrap();
 }
 
-fn outcome(node: &mut NodeDir) -> String {
+pub fn outcome(node: &mut NodeDir) -> String {
     let error = node.log.check_in_place().expect_err("the files are gone");
     assert!(matches!(node.log.sync(), Err(StorageError::Poisoned)));
     match error {
@@ -518,46 +518,4 @@ fn vote_file_that_was_never_written_is_not_deleted() {
     assert!(dir.votes.save(&state, quorate_storage::QuorumStateVersion::V0).is_err());
     disk.set_full(false);
     assert!(dir.votes.put_back().unwrap().is_empty());
-}
-
-/// Deletes all segments. The copy of the one at `blocked` will fail, as on a disk without room for it.
-fn delete_segments(root: &Path, blocked: i64) -> PathBuf {
-    let path = |offset| root.join(METADATA_DIR).join(segment_file_name(offset));
-    (0..3).for_each(|it| fs::remove_file(path(it)).expect("deleted"));
-    let obstacle = path(blocked).with_extension("log.tmp");
-    fs::create_dir(&obstacle).expect("created");
-    obstacle
-}
-
-#[test]
-fn needed_segments_are_written_again_before_older_ones() {
-    for (blocked, start) in [(0, 1), (1, 2)] {
-        let temp = tempfile::tempdir().unwrap();
-        let mut node = with_three_batches(temp.path());
-        write_own_snapshot(&node, OffsetAndEpoch { offset: 2, epoch: 1 });
-        node.log.check_in_place().unwrap();
-        let obstacle = delete_segments(temp.path(), blocked);
-        assert!(outcome(&mut node).contains("written them again"));
-        drop(node);
-        fs::remove_dir(obstacle).unwrap();
-        let node = open(temp.path());
-        assert_eq!(node.log_end.offset, 3);
-        assert!(node.reader.log_start() >= start);
-    }
-}
-
-#[test]
-fn log_without_room_for_its_copy_is_left_to_the_memory() {
-    let temp = tempfile::tempdir().unwrap();
-    let mut node = with_three_batches(temp.path());
-    delete_segments(temp.path(), 1);
-    let error = node.log.check_in_place().unwrap_err();
-    assert!(matches!(error, StorageError::FileDamaged { .. }), "{error}");
-
-    // The memory's copy would overwrite a file of another log.
-    let temp = tempfile::tempdir().unwrap();
-    let mut node = with_three_batches(temp.path());
-    delete_segments(temp.path(), 1);
-    fs::write(temp.path().join(METADATA_DIR).join(segment_file_name(2)), "another log").unwrap();
-    assert!(outcome(&mut node).contains("could not write them again"));
 }

@@ -162,7 +162,7 @@ fn run(
 ) {
     let mut files = FileCheck::new(telemetry, reads);
     let copy = match work(&mut log, &mut files, marks, jobs, core, telemetry) {
-        Ok(copy) => match files.now(&mut log) {
+        Ok(copy) => match files.last(&mut log) {
             Err(error @ StorageError::FileDamaged { .. }) => {
                 tracing::error!("{error}");
                 copy
@@ -176,7 +176,7 @@ fn run(
         },
         Err(error) => {
             // A write also fails if its directory was deleted. Only this process has the files then.
-            let error = files.now(&mut log).err().unwrap_or(error);
+            let error = files.last(&mut log).err().unwrap_or(error);
             core.fail(format!("the metadata log cannot be written: {error}"), error.exit_code());
             if !matches!(error, StorageError::FileDamaged { .. }) {
                 return;

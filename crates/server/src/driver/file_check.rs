@@ -15,11 +15,13 @@ pub(super) struct FileCheck<'a> {
     telemetry: &'a Telemetry,
     reads: ReadAheadThread,
     due: Instant,
+    /// A deleted file that the last check could not write again.
+    unwritten: Option<PathBuf>,
 }
 
 impl FileCheck<'_> {
     pub(super) fn new(telemetry: &Telemetry, reads: ReadAheadThread) -> FileCheck<'_> {
-        FileCheck { telemetry, reads, due: Instant::now() + INTERVAL }
+        FileCheck { telemetry, reads, due: Instant::now() + INTERVAL, unwritten: None }
     }
 
     pub(super) fn due_in(&self) -> Duration {
@@ -46,11 +48,18 @@ impl FileCheck<'_> {
         Ok(false)
     }
 
+    /// The check before the process ends. After a failed write, it knows only what the check before has found.
+    pub(super) fn last(&mut self, log: &mut LogWriter) -> Result<(), StorageError> {
+        self.now(log)?;
+        self.unwritten.take().map_or(Ok(()), |file| Err(log.give_up(file)))
+    }
+
     /// Returns an error only if the log cannot be used any more.
     pub(super) fn now(&mut self, log: &mut LogWriter) -> Result<(), StorageError> {
         let mut interval = INTERVAL;
         match log.check_in_place() {
             Ok(written) => {
+                self.unwritten = None;
                 self.telemetry.missing_file.send_replace(log.find_foreign_file());
                 for path in written {
                     tracing::warn!(
@@ -61,11 +70,13 @@ impl FileCheck<'_> {
                 }
             }
             Err(error @ (StorageError::FilesRemoved { .. } | StorageError::FileDamaged { .. })) => {
+                self.unwritten = None;
                 return Err(error);
             }
-            Err(error @ StorageError::FileMissing { .. }) => {
+            Err(ref error @ StorageError::FileMissing { ref file, .. }) => {
+                self.unwritten = Some(file.clone());
                 tracing::error!(
-                    "{error}. Its content is lost when this process ends; until then, the process tries again"
+                    "{error}. Its content is lost if you stop this process. It tries again"
                 );
                 self.telemetry.missing_file.send_replace(Some(error.to_string()));
                 interval = INTERVAL_AFTER_FAILURE;

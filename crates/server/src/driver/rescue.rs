@@ -1,46 +1,121 @@
-//! Writes a stopped node's metadata again from its memory, after another program has deleted or damaged the files.
+//! Writes a stopped node's metadata again, after another program has deleted or damaged the files.
+//!
+//! The same command may have hit all voters, so this process may have the last copy. It ends only when that is on a disk, when it has
+//! no whole copy, or on a stop signal.
 
 use super::clock::wall_ms;
 use crate::telemetry::Telemetry;
 use quorate_node::MemoryCopy;
 use quorate_storage::{LogWriter, StorageError};
+use std::io::ErrorKind;
 use std::time::Duration;
 
 /// The pause before the next attempt. A stop signal waits for it too.
 const PAUSE: Duration = Duration::from_secs(2);
 
-/// While the disk refuses the files, this repeats the attempt until a stop signal. The same command may have deleted the files of all
-/// voters, so this memory may be the last copy.
+/// Why an attempt has failed.
+enum Failed {
+    /// The operator can remove the cause.
+    ForNow(StorageError),
+    /// This process has no whole copy.
+    ForGood(String),
+}
+
+/// Writes the files again, and logs the result.
 pub(super) fn rescue(log: &mut LogWriter, copy: Option<&MemoryCopy>, telemetry: &Telemetry) {
-    let why = loop {
-        match copy.map(|it| quorate_node_io::rescue(log, it, wall_ms())) {
-            Some(Ok(())) => {
-                return tracing::warn!(
-                    "this process has written the metadata again from its memory, as a snapshot and a new log. Nothing is lost. \
-                     Start it again"
-                );
-            }
-            Some(Err(error @ (StorageError::Io { .. } | StorageError::FileMissing { .. })))
-                if !telemetry.is_stopping() =>
-            {
-                if !telemetry.holds_last_copy() {
+    repeat(telemetry, || attempt(log, copy));
+}
+
+/// Repeats the attempt for as long as that can help.
+fn repeat(telemetry: &Telemetry, mut attempt: impl FnMut() -> Result<String, Failed>) {
+    // The first attempt can take long too.
+    telemetry.hold_last_copy(true);
+    let mut last_advice = String::new();
+    let result = loop {
+        match attempt() {
+            Ok(outcome) => break Ok(outcome),
+            Err(Failed::ForNow(error)) if !telemetry.is_stopping() => {
+                let advice = advice(&error);
+                if advice != last_advice {
                     tracing::error!(
-                        "this process cannot write the metadata again from its memory: {error}. It may have the last copy, so it \
-                         keeps running, serves nobody, and tries again. Make room, or create the directory for its user. If the \
-                         other voters work, you can stop it instead, and run `quorate quorum replace-controller` here"
+                        "this process cannot write the metadata again: {error}. {advice}. It may have the last copy, so it keeps running, \
+                         serves nobody, and tries again. If the other voters work, you can stop it instead, and run `quorate quorum \
+                         replace-controller` here"
                     );
                 }
-                telemetry.hold_last_copy();
+                last_advice = advice;
                 std::thread::sleep(PAUSE);
             }
-            Some(Err(error)) => break error.to_string(),
-            None => {
-                break "it had stopped with an error, or inside a metadata transaction".to_owned();
-            }
+            Err(Failed::ForNow(error)) => break Err(error.to_string()),
+            Err(Failed::ForGood(why)) => break Err(why),
         }
     };
-    tracing::error!(
-        "this process could not write the metadata again from its memory: {why}. If the other voters work, run `quorate \
-         quorum replace-controller` here. If their files are damaged too, see docs/guide/recover.md"
-    );
+    telemetry.hold_last_copy(false);
+    match result {
+        Ok(outcome) => tracing::warn!("{outcome}"),
+        Err(why) => tracing::error!(
+            "this process could not write the metadata again from its memory: {why}. If the other voters work, run `quorate \
+             quorum replace-controller` here. If their files are damaged too, see docs/guide/recover.md"
+        ),
+    }
+}
+
+/// Deleted files come first, because they have the history. But they keep their space while they are open, and a snapshot from memory
+/// may be much smaller. Returns what the operator has to know.
+fn attempt(log: &mut LogWriter, copy: Option<&MemoryCopy>) -> Result<String, Failed> {
+    let of_files = match log.retry_copy() {
+        Some(Ok(outcome)) => return Ok(outcome),
+        other => other.and_then(Result::err),
+    };
+    match (copy.map(|it| quorate_node_io::rescue(log, it, wall_ms())), of_files) {
+        (Some(Ok(())), _) => Ok(
+            "this process has written the metadata again from its memory, as a snapshot and a new log. Nothing is lost. Start it again"
+                .to_owned(),
+        ),
+        (Some(Err(StorageError::Invalid(why))), None) => Err(Failed::ForGood(why)),
+        (_, Some(error)) | (Some(Err(error)), None) => Err(Failed::ForNow(error)),
+        (None, None) => Err(Failed::ForGood(
+            "it had stopped with an error, or inside a metadata transaction".to_owned(),
+        )),
+    }
+}
+
+/// The same for each repetition of an error, although the names of temporary files differ.
+fn advice(error: &StorageError) -> String {
+    match error {
+        StorageError::FilesRemoved { .. } => "Do not stop it before that".to_owned(),
+        StorageError::Io { source, .. } if source.kind() == ErrorKind::ReadOnlyFilesystem => {
+            format!(
+                "Make that path writable. If it is read-only just for this service, as under systemd, create the service's directory DIR \
+             for its user, and run: nsenter -t {} -m sh -c 'mount --bind DIR DIR && mount -o remount,bind,rw DIR'",
+                std::process::id()
+            )
+        }
+        _ if error.is_disk_full() => "Make room".to_owned(),
+        _ => "Check the disk, and that the directory exists and belongs to this process's user"
+            .to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn process_is_kept_during_the_first_attempt() {
+        let (telemetry, mut kept) =
+            (Telemetry::new(crate::driver::clock::Clock::start()), Vec::new());
+        repeat(&telemetry, || {
+            kept.push(telemetry.holds_last_copy());
+            Ok(String::new())
+        });
+        assert_eq!((kept, telemetry.holds_last_copy()), (vec![true], false));
+    }
+
+    #[test]
+    fn advice_for_a_read_only_path_names_this_process() {
+        let source = std::io::Error::from_raw_os_error(nix::libc::EROFS);
+        let advice = advice(&StorageError::Io { doing: "create", path: "data".into(), source });
+        assert!(advice.contains(&format!("nsenter -t {} ", std::process::id())), "{advice}");
+    }
 }

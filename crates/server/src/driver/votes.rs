@@ -23,7 +23,8 @@ enum Job {
     PutBack(Option<Sender<()>>),
 }
 
-/// A handle to the vote thread. The thread ends when this is dropped.
+/// A handle to the vote thread. The thread ends with the last clone.
+#[derive(Clone)]
 pub struct VoteThread {
     jobs: Arc<Sender<Job>>,
 }
@@ -71,11 +72,9 @@ impl VoteThread {
         self.jobs.send(Job::Save(state, done)).map_err(|_| VotesGone)?;
         wait_in_steps(&wait, step, waiting).ok_or(VotesGone)
     }
-}
 
-/// The process may be ending because its directory was deleted.
-impl Drop for VoteThread {
-    fn drop(&mut self) {
+    /// Writes deleted files again. Call it after the disk thread has ended: only that creates a deleted directory again.
+    pub fn finish(self) {
         let (done, wait) = channel();
         let _ = self.jobs.send(Job::PutBack(Some(done)));
         let _ = wait.recv_timeout(LAST_CHECK_MAX);

@@ -13,7 +13,7 @@ const PATIENCE: Duration = Duration::from_secs(5);
 
 const STARTING: &str = "starting: the log and the listeners are being opened";
 const LAST_COPY: &str = "do not stop this process: its files are lost, and its memory may have the last copy of the metadata. \
-                         Its log says why it cannot write that";
+                         Its log says what to do";
 
 /// The pages of a process. The default has no node yet. Clones share their node.
 #[derive(Clone, Default)]

@@ -164,12 +164,12 @@ impl Telemetry {
         self.stopping.load(Relaxed)
     }
 
-    /// Records that the node's files are lost, and that the disk has refused the copy from its memory.
-    pub fn hold_last_copy(&self) {
-        self.holds_last_copy.store(true, Relaxed);
+    /// Records whether the node's files are lost, and this process still has to write them again.
+    pub fn hold_last_copy(&self, holds: bool) {
+        self.holds_last_copy.store(holds, Relaxed);
     }
 
-    /// Whether that has happened. The process must not end by itself then.
+    /// Whether that is so. The process must not end by itself then.
     pub fn holds_last_copy(&self) -> bool {
         self.holds_last_copy.load(Relaxed)
     }

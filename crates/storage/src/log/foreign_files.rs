@@ -44,6 +44,14 @@ impl LogWriter {
         snapshot.chain(segments).find_map(|(path, opened)| why_unusable(path, &opened.err()?))
     }
 
+    /// Whether the directory has another identity, or a segment that this log never had.
+    pub(super) fn has_other_log(&self) -> Result<bool, StorageError> {
+        let segments = segments_in(self.disk.as_ref(), &self.dir)?;
+        let shared = read_lock(&self.shared);
+        let is_own = |base: &i64| shared.segments.iter().any(|it| it.base_offset == *base);
+        Ok(!segments.iter().all(is_own) || self.changed_identity().is_ok_and(|it| it.is_some()))
+    }
+
     fn changed_identity(&self) -> Result<Option<String>, StorageError> {
         let Some((path, text)) = &self.meta_properties else { return Ok(None) };
         let root = path.parent().unwrap_or(Path::new(""));

@@ -60,7 +60,7 @@ impl LogWriter {
     /// | error | cause | afterwards |
     /// |---|---|---|
     /// | [`StorageError::FilesRemoved`] | the last segment has lost its name, or another file has a segment's name | the files are written again unless their directory was moved or unmounted, and the log is [`StorageError::Poisoned`] |
-    /// | [`StorageError::FileDamaged`] | a file was truncated or overwritten, or the last segment was deleted and the files cannot be written again | only [`LogWriter::replace_damaged`] works |
+    /// | [`StorageError::FileDamaged`] | a file was truncated or overwritten, or the last segment was deleted and the files cannot be written again | only [`LogWriter::retry_copy`] and [`LogWriter::replace_damaged`] work |
     /// | [`StorageError::FileMissing`] | a deleted file could not be written again | the log works, and the next call tries again |
     pub fn check_in_place(&mut self) -> Result<Vec<PathBuf>, StorageError> {
         self.check_not_poisoned()?;
@@ -82,39 +82,27 @@ impl LogWriter {
         Ok(written)
     }
 
-    /// Writes all files again, and ends the use of this log.
-    fn give_up(&mut self, file: PathBuf) -> StorageError {
+    /// Writes all deleted files again, and ends the use of this log. Call it if the process has to end after a
+    /// [`StorageError::FileMissing`] for `file`. The result is one of the other errors of [`LogWriter::check_in_place`].
+    pub fn give_up(&mut self, file: PathBuf) -> StorageError {
         self.poisoned = true;
-        let has_foreign_file = self.has_foreign_file();
-        let outcome = match self.write_again() {
-            Err(error @ StorageError::FilesRemoved { .. }) => return error,
-            // The deleted files keep their space while they are open. A snapshot from memory may be much smaller.
-            Err(error) if !has_foreign_file => {
-                return self.damaged(&file, format!("this process still had the records open, but could not write them again: {error}"));
+        match self.write_again() {
+            Ok(outcome) => StorageError::FilesRemoved { file, outcome },
+            Err(error @ StorageError::FilesRemoved { .. }) => error,
+            Err(error) => {
+                self.has_unwritten_files = true;
+                let why = format!(
+                    "this process still had the records open, but could not write them again: {error}"
+                );
+                self.damaged(&file, why)
             }
-            Ok(saved) if saved.is_empty() => {
-                "This process still had the records open, and has written them again in the same place. Start it again. \
-                 If you have moved the files, they are an old copy now: never start from them"
-                    .to_owned()
-            }
-            Ok(saved) => format!(
-                "Other files are in that place now, so this process has written its records to {}. The node does not start \
-                 until these files have their names without {SAVED_SUFFIX} again, or are moved away",
-                saved.iter().map(|it| it.display().to_string()).collect::<Vec<_>>().join(", ")
-            ),
-            Err(error) => format!(
-                "This process still had the records open, but could not write them again: {error}. If no other voter has \
-                 them, they are lost"
-            ),
-        };
-        StorageError::FilesRemoved { file, outcome }
+        }
     }
 
-    /// Whether a file with content has taken the name of a segment. It must not be replaced.
-    fn has_foreign_file(&self) -> bool {
-        let is_foreign =
-            |it: &Segment| !it.file.has_name(&it.path) && self.is_taken(&it.path).unwrap_or(true);
-        read_lock(&self.shared).segments.iter().any(is_foreign)
+    /// Repeats the copy of deleted files that has failed in [`LogWriter::check_in_place`]; `None` if there was none. The text says
+    /// where the records are now, and what to do.
+    pub fn retry_copy(&mut self) -> Option<Result<String, StorageError>> {
+        self.has_unwritten_files.then(|| self.write_again())
     }
 
     /// Remembers the file that says whose log this is: `meta.properties`, or the manifest of a backup.
@@ -204,13 +192,19 @@ impl LogWriter {
                 return Err(self.give_up(path.clone()));
             }
             self.put_back(file, *size, path)?;
-            let file = self.disk.open_write(path).at("open", path)?;
-            let mut shared = write_lock(&self.shared);
-            if let Some(segment) = shared.segments.iter_mut().find(|it| it.path == *path) {
-                segment.file = file;
-            }
+            self.open_segment(path)?;
         }
         Ok(removed.into_iter().map(|(path, ..)| path).collect())
+    }
+
+    /// Uses the copy of a segment from now on.
+    fn open_segment(&mut self, path: &Path) -> Result<(), StorageError> {
+        let file = self.disk.open_write(path).at("open", path)?;
+        let mut shared = write_lock(&self.shared);
+        if let Some(segment) = shared.segments.iter_mut().find(|it| it.path == path) {
+            segment.file = file;
+        }
+        Ok(())
     }
 
     fn put_back_meta_properties(&self) -> Result<Option<PathBuf>, StorageError> {
@@ -275,43 +269,114 @@ impl LogWriter {
         })
     }
 
-    /// Creates the log's directory and `meta.properties` again, if they are gone. Fails if they were moved or unmounted.
-    pub fn put_back_directory(&self) -> Result<(), StorageError> {
-        self.check_no_original_remains()?;
+    /// Creates the log's directory and `meta.properties` again, if they are gone.
+    fn put_back_directory(&self) -> Result<(), StorageError> {
         self.disk.create_dir_all(&self.dir).at("create", &self.dir)?;
         self.put_back_meta_properties().map(drop)
     }
 
-    /// Returns the files that could not get their own name.
-    fn write_again(&self) -> Result<Vec<PathBuf>, StorageError> {
+    /// Makes the directory ready for [`LogWriter::replace_damaged`]. [`StorageError::FilesRemoved`] says what the operator has to do
+    /// first, if the directory was moved or unmounted, or if another log has taken its place.
+    pub fn prepare_replacement(&self) -> Result<(), StorageError> {
+        let file = last(&read_lock(&self.shared)).path.clone();
+        if self.check_no_original_remains().is_err() && !self.has_new_folder() {
+            let outcome = format!(
+                "Its directory was moved, or the path leads to another file system now. Undo that; or create the empty folder {} \
+                 for the new files, and never use the former ones again",
+                self.dir.display()
+            );
+            return Err(StorageError::FilesRemoved { file, outcome });
+        }
         self.put_back_directory()?;
+        if self.is_displaced()? || self.has_foreign_segment()? {
+            let outcome =
+                "Another log is in its place now. Move that to another directory".to_owned();
+            return Err(StorageError::FilesRemoved { file, outcome });
+        }
+        Ok(())
+    }
+
+    /// Whether the log's folder exists, and is not just the mount point that an unmounted volume has left.
+    fn has_new_folder(&self) -> bool {
+        let is_mounted = |it: &Volumes| it.folder != it.root;
+        let now = Volumes::of(self.disk.as_ref(), &self.dir);
+        self.disk.list(&self.dir).is_ok() && (is_mounted(&now) || !is_mounted(&self.volumes))
+    }
+
+    /// Whether this log was deleted, and its directory was formatted or restored since.
+    fn is_displaced(&self) -> Result<bool, StorageError> {
+        let is_in_place = {
+            let shared = read_lock(&self.shared);
+            last(&shared).file.has_name(&last(&shared).path)
+        };
+        Ok(!is_in_place && self.has_other_log()?)
+    }
+
+    /// Whether a file with content has taken the name of a segment.
+    fn has_foreign_segment(&self) -> Result<bool, StorageError> {
         let shared = read_lock(&self.shared);
-        let snapshot = self.newest_snapshot.iter().map(|it| (&it.path, &it.file, it.size, true));
-        let needed = self.needed_segments(&shared.segments);
+        let mut removed = shared.segments.iter().filter(|it| !it.file.has_name(&it.path));
+        removed.try_fold(false, |found, it| Ok(found || self.is_taken(&it.path)?))
+    }
+
+    /// Returns the files that could not get their own name. Each other copy is opened, so that the next attempt knows it as its own.
+    fn write_files(&mut self) -> Result<Vec<PathBuf>, StorageError> {
+        self.check_no_original_remains()?;
+        self.put_back_directory()?;
+        let is_displaced = self.is_displaced()?;
+        let (older, needed) = {
+            let shared = read_lock(&self.shared);
+            let needed = self.needed_segments(&shared.segments);
+            let older = &shared.segments[..shared.segments.len() - needed.len()];
+            let open = |it: &Segment| (it.path.clone(), it.file.clone(), it.size);
+            (Vec::from_iter(older.iter().map(open)), Vec::from_iter(needed.iter().map(open)))
+        };
+        let snapshot =
+            self.newest_snapshot.clone().map(|it| ((it.path, it.file, it.size), Some(it.id)));
         // In order: if this is interrupted, the log ends early, but has no gap.
-        let segments = needed.iter().map(|it| (&it.path, &it.file, it.size, false));
+        let segments = needed.into_iter().map(|it| (it, None));
         let mut saved = Vec::new();
-        for (path, file, size, is_snapshot) in snapshot.chain(segments) {
-            if file.has_name(path) {
+        for ((path, file, size), snapshot) in snapshot.into_iter().chain(segments) {
+            if file.has_name(&path) {
                 continue;
             }
-            let is_taken = self.is_taken(path)?;
-            let to = if is_taken { with_suffix(path, SAVED_SUFFIX) } else { path.clone() };
-            copy(&self.disk, file, 0..size, &to)?;
-            if is_snapshot {
+            let is_taken = is_displaced || self.is_taken(&path)?;
+            let to = if is_taken { with_suffix(&path, SAVED_SUFFIX) } else { path };
+            copy(&self.disk, &file, 0..size, &to)?;
+            if snapshot.is_some() {
                 self.disk.set_read_only(&to).at("make read-only", &to)?;
             }
-            if is_taken {
-                saved.push(to);
+            match snapshot {
+                _ if is_taken => saved.push(to),
+                Some(id) => self.open_snapshot(id)?,
+                None => self.open_segment(&to)?,
             }
         }
         // The snapshot has the records of the older segments. They get the room that is left, the newest first, so there is no gap.
-        let older = &shared.segments[..shared.segments.len() - needed.len()];
-        if older.iter().all(|it| it.file.len().is_ok_and(|len| len == it.size)) {
-            let copy_back = |it: &Segment| copy(&self.disk, &it.file, 0..it.size, &it.path);
-            let _ = older.iter().rev().try_for_each(copy_back);
+        if !is_displaced
+            && older.iter().all(|(_, file, size)| file.len().is_ok_and(|len| len == *size))
+        {
+            let _ = older
+                .iter()
+                .rev()
+                .try_for_each(|(path, file, size)| copy(&self.disk, file, 0..*size, path));
         }
         Ok(saved)
+    }
+
+    /// Returns where the records are now, and what to do.
+    fn write_again(&mut self) -> Result<String, StorageError> {
+        let saved = self.write_files()?;
+        if saved.is_empty() {
+            return Ok("This process still had the records open, and has written them again in the same place. Start it again. \
+                       If you have moved the files, they are an old copy now: never start from them"
+                .to_owned());
+        }
+        Ok(format!(
+            "Other files are in that place now, so this process has written its records to {}. The node does not start \
+             until these files have their names without {SAVED_SUFFIX} again, or are moved away",
+            saved.iter().map(|it| it.display().to_string()).collect::<Vec<_>>().join(", ")
+        ))
     }
 }
 

@@ -1,0 +1,128 @@
+//! The files of a running node are lost, and their copy meets an obstacle.
+
+use crate::removed_files::{open, outcome, try_open, with_three_batches, write_own_snapshot};
+use quorate_base::{NodeId, OffsetAndEpoch};
+use quorate_storage::{
+    FileDisk, METADATA_DIR, MetaProperties, NodeDir, StorageError, segment_file_name,
+};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+/// Deletes all segments. The copy of the one at `blocked` will fail, as on a disk without room for it.
+fn delete_segments(root: &Path, blocked: i64) -> PathBuf {
+    let path = |offset| root.join(METADATA_DIR).join(segment_file_name(offset));
+    (0..3).for_each(|it| fs::remove_file(path(it)).expect("deleted"));
+    let obstacle = path(blocked).with_extension("log.tmp");
+    fs::create_dir(&obstacle).expect("created");
+    obstacle
+}
+
+#[test]
+fn needed_segments_are_written_again_before_older_ones() {
+    for (blocked, start) in [(0, 1), (1, 2)] {
+        let temp = tempfile::tempdir().unwrap();
+        let mut node = with_three_batches(temp.path());
+        write_own_snapshot(&node, OffsetAndEpoch { offset: 2, epoch: 1 });
+        node.log.check_in_place().unwrap();
+        let obstacle = delete_segments(temp.path(), blocked);
+        assert!(outcome(&mut node).contains("written them again"));
+        drop(node);
+        fs::remove_dir(obstacle).unwrap();
+        let node = open(temp.path());
+        assert_eq!(node.log_end.offset, 3);
+        assert!(node.reader.log_start() >= start);
+    }
+}
+
+#[test]
+fn log_without_room_for_its_copy_is_left_to_the_memory() {
+    let temp = tempfile::tempdir().unwrap();
+    let mut node = with_three_batches(temp.path());
+    delete_segments(temp.path(), 1);
+    let error = node.log.check_in_place().unwrap_err();
+    assert!(matches!(error, StorageError::FileDamaged { .. }), "{error}");
+}
+
+fn assert_unwritten(node: &mut NodeDir) {
+    let error = node.log.check_in_place().expect_err("the files are gone");
+    assert!(matches!(error, StorageError::FileDamaged { .. }), "{error}");
+}
+
+/// Permissions would not stop root, so a link to itself forbids the look.
+#[test]
+fn deletion_is_noticed_although_the_path_cannot_be_looked_at() {
+    let temp = tempfile::tempdir().unwrap();
+    let mut node = with_three_batches(temp.path());
+    let log = temp.path().join(METADATA_DIR);
+    fs::remove_dir_all(&log).unwrap();
+    std::os::unix::fs::symlink(&log, &log).unwrap();
+    assert_unwritten(&mut node);
+}
+
+/// Each combination of where the first attempt fails, and of what is in the directory before the second one.
+#[test]
+fn second_attempt_keeps_all_records_and_replaces_no_other_log() {
+    type Change = fn(&Path);
+    let changes: [(Change, bool); 4] = [
+        (|_| (), true),
+        (
+            |root| fs::write(root.join(METADATA_DIR).join(segment_file_name(2)), "other").unwrap(),
+            false,
+        ),
+        (
+            |root| fs::write(root.join(METADATA_DIR).join(segment_file_name(9)), "other").unwrap(),
+            false,
+        ),
+        (format_again, false),
+    ];
+    for (blocked, has_snapshot) in [(0, false), (1, false), (2, false), (1, true), (2, true)] {
+        for (change, is_free) in changes {
+            let temp = tempfile::tempdir().unwrap();
+            let mut node = with_three_batches(temp.path());
+            if has_snapshot {
+                let id = OffsetAndEpoch { offset: 1, epoch: 1 };
+                write_own_snapshot(&node, id);
+                node.log.check_in_place().unwrap();
+                fs::remove_file(node.snapshots.path(id)).unwrap();
+            }
+            let obstacle = delete_segments(temp.path(), blocked);
+            assert_unwritten(&mut node);
+            assert!(node.log.retry_copy().unwrap().is_err());
+            fs::remove_dir(obstacle).unwrap();
+            change(temp.path());
+            assert_eq!(node.log.prepare_replacement().is_ok(), is_free);
+            let outcome = node.log.retry_copy().unwrap().unwrap();
+            assert_eq!(outcome.contains("in the same place"), is_free, "{outcome}");
+            drop(node);
+            match try_open(temp.path()) {
+                Ok(node) => assert!(is_free && node.log_end.offset == 3),
+                Err(error) => {
+                    assert!(!is_free && matches!(error, StorageError::SavedFiles { .. }), "{error}")
+                }
+            }
+        }
+    }
+}
+
+fn format_again(root: &Path) {
+    let meta =
+        MetaProperties { cluster_id: "d".to_owned(), node_id: NodeId(1), directory_id: None };
+    meta.save(&FileDisk, root, 0).expect("formatted");
+}
+
+#[test]
+fn damaged_log_that_was_moved_is_replaced_only_on_request() {
+    let temp = tempfile::tempdir().unwrap();
+    let root = temp.path().join("data");
+    fs::create_dir(&root).unwrap();
+    let mut node = with_three_batches(&root);
+    fs::write(root.join(METADATA_DIR).join(segment_file_name(2)), "").unwrap();
+    fs::rename(&root, temp.path().join("broken")).unwrap();
+    assert_unwritten(&mut node);
+    assert!(node.log.retry_copy().is_none());
+    let refusal = node.log.prepare_replacement().unwrap_err().to_string();
+    assert!(refusal.contains("create the empty folder") && !root.exists(), "{refusal}");
+    fs::create_dir_all(root.join(METADATA_DIR)).unwrap();
+    node.log.prepare_replacement().unwrap();
+    assert!(root.join("meta.properties").exists());
+}
