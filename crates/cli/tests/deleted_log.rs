@@ -149,7 +149,7 @@ fn controller_that_cannot_create_files_stops_a_roll() {
 }
 
 #[test]
-fn controller_with_an_emptied_vote_may_not_stop() {
+fn controller_with_a_damaged_vote_may_not_stop() {
     let all = three_with(&[], &[]);
     let _servers: Vec<_> = all.iter().map(Controller::start).collect();
     all.iter().for_each(Controller::await_ready);
@@ -158,7 +158,7 @@ fn controller_with_an_emptied_vote_may_not_stop() {
     let files = files.map(|it| all[0].node.dir().join(it));
     // An election writes the file again.
     wait_for("safe-to-stop names the file", || {
-        fs::write(&files[0], b"").expect("emptied");
+        fs::write(&files[0], b"{").expect("damaged");
         let out = ask(&["quorum", "safe-to-stop", "1"]).out;
         (out.starts_with("no: ") && out.contains("quorate.vote is not readable")).then_some(())
     });

@@ -82,6 +82,27 @@ fn failed_append_does_not_end_the_process_with_the_last_snapshot() {
     run(SNAPSHOT_DELETED);
 }
 
+const NEW_VOLUME: &str = r#"
+echo metadata.max.idle.interval.ms=0 >> "$1"/config
+"$0" server "$1"/config 2> "$1"/said &
+until "$0" status -b 127.0.0.1:9093; do kill -0 $!; done
+kill -STOP $!
+truncate -s 0 "$1"/log/__cluster_metadata-0/*.log
+mount -t tmpfs -o size=16m new "$1"/log
+kill -CONT $!
+until grep -q 'create the empty folder' "$1"/said; do kill -0 $!; sleep 0.1; done
+[ ! -e "$1"/log/meta.properties ]
+mkdir "$1"/log/__cluster_metadata-0
+wait $! || true
+"$0" server "$1"/config &
+until "$0" status -b 127.0.0.1:9093; do kill -0 $!; done
+"#;
+
+#[test]
+fn damaged_log_is_written_to_a_new_volume_on_request() {
+    run(NEW_VOLUME);
+}
+
 const READ_ONLY: &str = r#"
 "$0" server "$1"/config &
 until "$0" status -b 127.0.0.1:9093; do kill -0 $!; done

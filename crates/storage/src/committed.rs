@@ -67,9 +67,9 @@ impl CommittedStore {
         Ok(text.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default())
     }
 
-    /// Whether the file is known not to exist.
+    /// Whether the file is known not to exist, or to be empty.
     pub fn is_missing(&self) -> bool {
-        matches!(self.disk.len(&self.path), Ok(None))
+        matches!(self.disk.len(&self.path), Ok(None | Some(0)))
     }
 
     /// Path of the file.

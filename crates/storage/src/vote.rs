@@ -185,19 +185,21 @@ impl VoteStore {
         self.write(&self.quorum_state, text)
     }
 
-    /// A test for another thread: whether a file is missing, so that [`VoteStore::put_back`] may have work.
+    /// A test for another thread: whether a file is missing or empty, so that [`VoteStore::put_back`] may have work.
     pub fn missing_file_check(&self) -> impl Fn() -> bool + Send + use<> {
         let (disk, paths) = (self.disk.clone(), [self.vote.clone(), self.quorum_state.clone()]);
-        move || paths.each_ref().map(|it| matches!(disk.len(it), Ok(None))).contains(&true)
+        move || {
+            paths.each_ref().map(|it| matches!(disk.len(it), Ok(None | Some(0)))).contains(&true)
+        }
     }
 
-    /// Writes the files again that another program has deleted since this store read or wrote them. Returns their paths.
+    /// Writes the files again that another program has deleted or emptied since this store read or wrote them. Returns their paths.
     pub fn put_back(&self) -> Result<Vec<PathBuf>, StorageError> {
         let mut written = Vec::new();
         // In the order of a save.
         for path in [&self.vote, &self.quorum_state] {
             if let Some(text) = self.texts.borrow().get(path)
-                && self.disk.len(path).at("look at", path)?.is_none()
+                && self.disk.len(path).at("look at", path)?.is_none_or(|len| len == 0)
             {
                 replace_file(self.disk.as_ref(), path, text.as_bytes())?;
                 written.push(path.clone());

@@ -3,7 +3,8 @@
 use crate::removed_files::{open, outcome, try_open, with_three_batches, write_own_snapshot};
 use quorate_base::{NodeId, OffsetAndEpoch};
 use quorate_storage::{
-    FileDisk, METADATA_DIR, MetaProperties, NodeDir, StorageError, segment_file_name,
+    ElectionState, FileDisk, METADATA_DIR, MetaProperties, NodeDir, QuorumStateVersion,
+    StorageError, VOTE, segment_file_name,
 };
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -125,4 +126,18 @@ fn damaged_log_that_was_moved_is_replaced_only_on_request() {
     fs::create_dir_all(root.join(METADATA_DIR)).unwrap();
     node.log.prepare_replacement().unwrap();
     assert!(root.join("meta.properties").exists());
+}
+
+#[test]
+fn emptied_votes_are_written_again() {
+    let temp = tempfile::tempdir().unwrap();
+    let node = with_three_batches(temp.path());
+    let state = ElectionState { epoch: 7, ..Default::default() };
+    node.votes.save(&state, QuorumStateVersion::V0).unwrap();
+    let files = [temp.path().join(VOTE), temp.path().join(METADATA_DIR).join("quorum-state")];
+    let texts = files.each_ref().map(|it| fs::read(it).unwrap());
+    files.iter().for_each(|it| fs::write(it, "").unwrap());
+    assert!(node.votes.missing_file_check()());
+    assert_eq!(node.votes.put_back().unwrap(), files);
+    assert_eq!(files.map(|it| fs::read(it).unwrap()), texts);
 }

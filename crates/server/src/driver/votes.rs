@@ -85,7 +85,7 @@ impl VoteThread {
 fn put_back(files: &VoteFiles) {
     for path in files.0.put_back().unwrap_or_default() {
         tracing::warn!(
-            "{} was deleted. It holds this controller's vote, so this process has written it again. Keep clean-up jobs away \
+            "{} was deleted or emptied. It holds this controller's vote, so this process has written it again. Keep clean-up jobs away \
              from this directory",
             path.display()
         );
