@@ -31,30 +31,34 @@ pub fn client_options(
     addresses: &[String],
     defaults: Options,
 ) -> Result<Options, Failure> {
-    options_with_node(args, args.values("config").next(), addresses, defaults)
+    let own = args.value("command-config").map(|file| (file, "--command-config"));
+    let node = args.values("config").next().map(|file| (file, "--config"));
+    options_from(own.or(node), args, addresses, defaults)
 }
 
-/// The same without the node's file. Brokers do not take its login, and must not learn its secret.
+/// The options for the addresses of `--cluster` or of the environment. Those may be brokers, so they never get a node's login.
 pub fn session_options(args: &Parsed, addresses: &[String]) -> Result<Options, Failure> {
-    options_with_node(args, None, addresses, Options::default())
+    let own = args
+        .value("command-config")
+        .filter(|_| profile::check_other_files(args, addresses).is_ok());
+    options_from(own.map(|file| (file, "--command-config")), args, addresses, Options::default())
 }
 
-fn options_with_node(
+/// `given` is a file of the command line, with its option.
+fn options_from(
+    given: Option<(&str, &str)>,
     args: &Parsed,
-    node: Option<&str>,
     addresses: &[String],
     defaults: Options,
 ) -> Result<Options, Failure> {
-    let own = args.value("command-config").map(|file| (file, "--command-config"));
-    let node = || node.map(|file| (file, "--config"));
     let variable = std::env::var(VARIABLE).ok().filter(|file| !file.is_empty());
     let session = || variable.as_deref().map(|file| (file, VARIABLE));
-    let cluster = match own.or_else(node) {
+    let cluster = match given {
         Some(_) => None,
         None => profile::login_for(args, addresses)?.map(|file| file.display().to_string()),
     };
     let cluster = cluster.as_deref().map(|file| (file, "--cluster"));
-    let given = own.or_else(node).or(cluster).or_else(session);
+    let given = given.or(cluster).or_else(session);
     let Some((file, option)) = given else { return Ok(defaults) };
     let properties = read_properties(Path::new(file));
     let properties = properties.map_err(|why| Failure::usage(format!("{option}: {why}")))?;

@@ -1,11 +1,11 @@
 //! The controllers that a node's configuration, its metadata or the operator's session names.
 
 use crate::args::Parsed;
-use crate::command_config::{client_options, session_options};
+use crate::command_config::session_options;
 use crate::failure::Failure;
 use crate::shadow::arguments::Bootstrap;
 use quorate_base::NodeId;
-use quorate_client::{Options, host_port};
+use quorate_client::host_port;
 use quorate_config::StorageConfig;
 use quorate_config::address::parse_voter;
 use quorate_inspect::recover::{Answer, ProbeResult, probe};
@@ -36,9 +36,14 @@ pub fn configured(file: &Path) -> Result<Vec<Peer>, Failure> {
     Ok(voters.chain(servers.map(|address| Peer { id: None, address })).collect())
 }
 
-/// The same without the node itself, as far as its own file identifies it.
+/// The address of the node's own controller listener.
+pub fn own_address(config: &StorageConfig) -> Option<String> {
+    config.controller_listener.as_ref().map(|it| host_port(&it.host, it.port))
+}
+
+/// [`configured`] without the node itself, as far as its own file identifies it.
 pub fn others(file: &Path, config: &StorageConfig) -> Result<Vec<Peer>, Failure> {
-    let own = config.controller_listener.as_ref().map(|it| host_port(&it.host, it.port));
+    let own = own_address(config);
     let mut peers = configured(file)?;
     peers.retain(|it| it.id != Some(config.node_id) && Some(&it.address) != own.as_ref());
     Ok(peers)
@@ -57,30 +62,30 @@ pub fn registered(image: &Image) -> Vec<Peer> {
 }
 
 /// Also asks the controllers that `--cluster` or the environment leads to, unless `probed` has a leader. The quorum may have moved to voters
-/// that no given file knows. Brokers and other clusters are left out.
-pub fn add_session(args: &Parsed, cluster_id: &str, probed: &mut Vec<ProbeResult>) {
+/// that no given file knows. Brokers and other clusters are left out. Fails if the session's own settings are wrong.
+pub fn add_session(
+    args: &Parsed,
+    cluster_id: &str,
+    probed: &mut Vec<ProbeResult>,
+) -> Result<(), Failure> {
     if probed.iter().any(|it| matches!(it.answer, Answer::Leader { .. })) {
-        return;
+        return Ok(());
     }
-    let ask = || {
-        let Some(session) = Bootstrap::of_session(args)? else { return Ok(Vec::new()) };
-        let mut client = session_options(args, &session.addresses)?;
-        let controllers = session.controllers(&client);
-        // The node's login goes to no address that a broker has named.
-        if controllers == session.addresses {
-            client = client_options(args, &controllers, Options::default())?;
-        }
-        let is_new = |address: &String| probed.iter().all(|it| it.address != *address);
-        let addresses = controllers.into_iter().filter(is_new);
-        Ok(probe(&Vec::from_iter(addresses.map(|it| (None, it))), cluster_id, &client))
+    let Some(session) = Bootstrap::of_any_session(args)? else { return Ok(()) };
+    let client = session_options(args, &session.addresses)?;
+    // A controller that has denied the node's login may take that of the session.
+    let is_settled = |address: &String| {
+        probed
+            .iter()
+            .any(|it| it.address == *address && !matches!(it.answer, Answer::AccessDenied(_)))
     };
-    let mut found = ask().unwrap_or_else(|failure: Failure| {
-        eprintln!(
-            "note: the addresses of --cluster or of the environment were not asked: {}",
-            failure.message
-        );
-        Vec::new()
+    let addresses = session.controllers(&client).into_iter().filter(|it| !is_settled(it));
+    let mut found = probe(&Vec::from_iter(addresses.map(|it| (None, it))), cluster_id, &client);
+    found.retain(|it| match it.answer {
+        Answer::Leader { .. } => true,
+        Answer::NotThisQuorum(_) => false,
+        _ => probed.iter().all(|known| known.address != it.address),
     });
-    found.retain(|it| !matches!(it.answer, Answer::NotThisQuorum(_)));
     probed.extend(found);
+    Ok(())
 }

@@ -270,7 +270,7 @@ fn ask(parsed: &Parsed, plan: &Plan, request: &Request) -> Result<Vec<ProbeResul
     let client = client_options(parsed, &asked, client)?;
     let cluster = cluster.unwrap_or_default();
     let mut probed = probe(&addresses, &cluster, &client);
-    peers::add_session(parsed, &cluster, &mut probed);
+    peers::add_session(parsed, &cluster, &mut probed)?;
     Ok(probed)
 }
 

@@ -418,7 +418,7 @@ fn check_nobody_is_alive(
     let asked: Vec<String> = addresses.iter().map(|(_, address)| address.clone()).collect();
     let client = client_options(parsed, &asked, client)?;
     let mut answers = probe(&addresses, cluster_id, &client);
-    peers::add_session(parsed, cluster_id, &mut answers);
+    peers::add_session(parsed, cluster_id, &mut answers)?;
     outln!("Contacted the controllers that {} and the backup name:", file.display());
     if answers.is_empty() {
         outln!("  none is named there");

@@ -207,3 +207,49 @@ fn quorum_is_found_at_the_address_of_the_session() {
     quorate_with(("XDG_CONFIG_HOME", home.path().to_str().unwrap()), &format)
         .assert_err(3, &moved.address);
 }
+
+/// Formats this node as a new quorum of the cluster, with this variable in the environment.
+fn format_alone(node: &Node, cluster_id: &str, variable: (&str, &str)) -> Answer {
+    quorate_with(
+        variable,
+        &["storage", "format", "-t", cluster_id, "-c", &node.file(), "--standalone"],
+    )
+}
+
+#[test]
+fn environment_is_asked_although_the_file_names_other_controllers() {
+    let moved = alone(&[]);
+    let meta = MetaProperties::load(&FileDisk, &moved.node.dir()).unwrap().unwrap();
+    let new = Node::new(2, "controller.quorum.bootstrap.servers=127.0.0.1:1");
+    format_alone(&new, &meta.cluster_id, ("QUORATE_BOOTSTRAP", &moved.address))
+        .assert_err(3, &moved.address);
+    format_alone(&new, &meta.cluster_id, ("QUORATE_CLUSTER", "mistyped")).assert_err(2, "mistyped");
+}
+
+#[test]
+fn login_of_a_node_does_not_go_to_the_session() {
+    let moved = alone(&[]);
+    let meta = MetaProperties::load(&FileDisk, &moved.node.dir()).unwrap().unwrap();
+    let new = Node::dynamic(2);
+    let mut text = fs::read_to_string(new.file()).unwrap();
+    text += "\nlistener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT\nsasl.mechanism.controller.protocol=PLAIN\n\
+             sasl.enabled.mechanisms=PLAIN\nlistener.name.controller.plain.sasl.jaas.config=\
+             org.apache.kafka.common.security.plain.PlainLoginModule required username=\"c\" password=\"secret\" user_c=\"secret\";\n";
+    fs::write(new.file(), text).unwrap();
+    // With that login, this controller would not say who leads.
+    format_alone(&new, &meta.cluster_id, ("QUORATE_BOOTSTRAP", &moved.address))
+        .assert_err(3, "has a quorum already");
+}
+
+#[test]
+fn proxy_at_the_own_address_is_no_other_controller() {
+    let proxy = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = proxy.local_addr().unwrap().to_string();
+    std::thread::spawn(move || proxy.incoming().for_each(drop));
+    let new = Node::dynamic(1);
+    let text = fs::read_to_string(new.file()).unwrap();
+    fs::write(new.file(), format!("{text}\nadvertised.listeners=CONTROLLER://{address}\n"))
+        .unwrap();
+    format_alone(&new, "MkU3OEVBNTcwNTJENDM2Qg", ("QUORATE_BOOTSTRAP", &address)).assert_out(0, "");
+    assert!(new.dir().join("meta.properties").exists());
+}

@@ -58,6 +58,13 @@ impl Bootstrap {
 
     /// From the file of a named cluster, or else from the environment.
     pub fn of_session(args: &Parsed) -> Result<Option<Bootstrap>, Failure> {
+        let session = Bootstrap::of_any_session(args)?;
+        session.iter().try_for_each(|it| profile::check_other_files(args, &it.addresses))?;
+        Ok(session)
+    }
+
+    /// The same, even if a file on the command line seems to belong to another cluster.
+    pub fn of_any_session(args: &Parsed) -> Result<Option<Bootstrap>, Failure> {
         let list = std::env::var(VARIABLE).ok().filter(|list| !list.trim().is_empty());
         if let Some(file) = profile::file(args)? {
             if list.is_some() && !args.has("cluster") {
@@ -66,14 +73,9 @@ impl Bootstrap {
                 )));
             }
             let source = format!("{}: bootstrap.servers", file.display());
-            let bootstrap = Bootstrap::parse(&profile::address_list(&file)?, &source)?;
-            profile::check_other_files(args, &bootstrap.addresses)?;
-            return Ok(Some(bootstrap));
+            return Bootstrap::parse(&profile::address_list(&file)?, &source).map(Some);
         }
-        let Some(list) = list else { return Ok(None) };
-        let bootstrap = Bootstrap::parse(&list, VARIABLE)?;
-        profile::check_other_files(args, &bootstrap.addresses)?;
-        Ok(Some(bootstrap))
+        list.map(|it| Bootstrap::parse(&it, VARIABLE)).transpose()
     }
 
     /// The controllers: where a broker was named, those that it reports.

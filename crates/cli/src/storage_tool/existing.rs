@@ -62,7 +62,12 @@ pub fn check(
         answers.flatten().collect()
     });
     if !matches!(voters, InitialVoters::None) {
-        peers::add_session(args, cluster_id, &mut answers);
+        peers::add_session(args, cluster_id, &mut answers)?;
+        // A proxy accepts connections also while this node is down.
+        let own = peers::own_address(config);
+        answers.retain(|it| {
+            Some(&it.address) != own.as_ref() || matches!(it.answer, Answer::Leader { .. })
+        });
     }
     for probed in answers {
         let (address, epoch) = match probed.answer {
@@ -89,7 +94,7 @@ pub fn check(
             Answer::AccessDenied(why) if begins_alone => {
                 let message = format!(
                     "refused, nothing was written: a node is running at {}, and has rejected this command ({why}). Node {} \
-                     may begin a second quorum. Correct the login in {}. If that controller belongs to no quorum of \
+                     may begin a second quorum. Correct the login in {}, or that of the session. If that controller belongs to no quorum of \
                      this cluster, add --no-probe",
                     probed.address,
                     config.node_id,
@@ -114,7 +119,14 @@ pub fn check(
                     exit_code: 3,
                 });
             }
-            Answer::AccessDenied(_) | Answer::KnowsNoLeader(_) | Answer::Silent(_) => continue,
+            Answer::AccessDenied(why) => {
+                eprintln!(
+                    "WARNING: this cluster may have a quorum already, but {} has rejected this command: {why}",
+                    probed.address
+                );
+                continue;
+            }
+            Answer::KnowsNoLeader(_) | Answer::Silent(_) => continue,
         };
         if own.is_some_and(|own| is_voter(&address, &client, own)) {
             continue;
