@@ -11,7 +11,7 @@ use quorate_protocol::messages::fetch_snapshot_request::{
     PartitionSnapshot, SnapshotId, TopicSnapshot,
 };
 use quorate_protocol::messages::{FetchRequest, FetchSnapshotRequest};
-use quorate_storage::parse_snapshot_file_name;
+use quorate_storage::{COMMITTED, parse_snapshot_file_name, segment_file_name};
 use quorate_testkit::free_port;
 use std::cell::RefCell;
 use std::fs;
@@ -97,6 +97,30 @@ fn controller_keeps_the_last_copy_until_it_can_write_it() {
         let bytes = Vec::from_iter(files.flat_map(|it| fs::read(it).expect("readable")));
         assert!(bytes.windows(8).any(|it| it == b"precious"));
     }
+}
+
+#[test]
+fn controller_with_the_last_copy_writes_nothing_into_another_log() {
+    let (node, other) = (Node::standalone(1), Node::standalone(1));
+    let http = free_port();
+    let server = node.start_with(&[format!("quorate.http.listener=127.0.0.1:{http}")]);
+    server.await_active();
+    let log = node.dir().join("__cluster_metadata-0");
+    server.freeze();
+    fs::remove_dir_all(node.dir()).expect("deleted");
+    std::os::unix::fs::symlink("nowhere", node.dir()).expect("linked");
+    server.signal("CONT");
+    wait_for("it waits", || get(http, "/readyz").filter(|it| it.1.contains("last copy")));
+    server.freeze();
+    fs::remove_file(node.dir()).expect("removed");
+    fs::rename(other.dir(), node.dir()).expect("moved");
+    server.signal("CONT");
+    server.signal("TERM");
+    let (_, output) = server.end();
+    assert!(output.contains("belongs to another log"), "{output}");
+    let own =
+        [node.dir().join(COMMITTED), log.join("quorum-state"), log.join(segment_file_name(0))];
+    assert!(!own.iter().any(|it| it.exists()), "{output}");
 }
 
 /// The second round also has a snapshot, and a log that starts after 0.

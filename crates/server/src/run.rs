@@ -454,7 +454,7 @@ impl Server {
             let node = NodeAccess { clock, core, log: reader, telemetry: telemetry.clone(), views };
             zk_migration::start(migration, &node_config.controller, config, node)?;
         }
-        let votes = VoteThread::start(VoteFiles(votes), queue.clone())?;
+        let votes = VoteThread::start(VoteFiles(votes), queue.clone(), telemetry.clone())?;
         let tools = CoreTools {
             clock,
             inbox,

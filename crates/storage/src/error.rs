@@ -261,6 +261,16 @@ pub enum StorageError {
         /// What shows it.
         why: String,
     },
+    /// The directory of a running node was formatted, restored or exchanged.
+    #[error(
+        "{} belongs to another log, which has taken the place of this one. To keep this process's records, move __cluster_metadata-0, \
+         meta.properties and quorate.* to another directory. To use the other log, stop this process",
+        file.display()
+    )]
+    OtherLogInPlace {
+        /// One of its files.
+        file: PathBuf,
+    },
     /// A file of a running node was deleted, and only this process still has it.
     #[error("{} was deleted, and this process cannot write it again: {why}", file.display())]
     FileMissing {

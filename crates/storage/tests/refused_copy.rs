@@ -1,10 +1,9 @@
 //! The files of a running node are lost, and their copy meets an obstacle.
 
-use crate::removed_files::{open, outcome, try_open, with_three_batches, write_own_snapshot};
-use quorate_base::{NodeId, OffsetAndEpoch};
+use crate::removed_files::{open, outcome, with_three_batches, write_own_snapshot};
+use quorate_base::OffsetAndEpoch;
 use quorate_storage::{
-    ElectionState, FileDisk, METADATA_DIR, MetaProperties, NodeDir, QuorumStateVersion,
-    StorageError, VOTE, segment_file_name,
+    ElectionState, METADATA_DIR, NodeDir, QuorumStateVersion, StorageError, VOTE, segment_file_name,
 };
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -63,21 +62,16 @@ fn deletion_is_noticed_although_the_path_cannot_be_looked_at() {
 /// Each combination of where the first attempt fails, and of what is in the directory before the second one.
 #[test]
 fn second_attempt_keeps_all_records_and_replaces_no_other_log() {
-    type Change = fn(&Path);
-    let changes: [(Change, bool); 4] = [
-        (|_| (), true),
-        (
-            |root| fs::write(root.join(METADATA_DIR).join(segment_file_name(2)), "other").unwrap(),
-            false,
-        ),
-        (
-            |root| fs::write(root.join(METADATA_DIR).join(segment_file_name(9)), "other").unwrap(),
-            false,
-        ),
-        (format_again, false),
+    let in_log = |name: &str| Some(format!("{METADATA_DIR}/{name}"));
+    let others = [
+        None,
+        in_log(&segment_file_name(2)),
+        in_log(&segment_file_name(9)),
+        in_log("00000000001000000010-0000000005.checkpoint"),
+        Some("meta.properties".to_owned()),
     ];
     for (blocked, has_snapshot) in [(0, false), (1, false), (2, false), (1, true), (2, true)] {
-        for (change, is_free) in changes {
+        for other in &others {
             let temp = tempfile::tempdir().unwrap();
             let mut node = with_three_batches(temp.path());
             if has_snapshot {
@@ -90,25 +84,24 @@ fn second_attempt_keeps_all_records_and_replaces_no_other_log() {
             assert_unwritten(&mut node);
             assert!(node.log.retry_copy().unwrap().is_err());
             fs::remove_dir(obstacle).unwrap();
-            change(temp.path());
-            assert_eq!(node.log.prepare_replacement().is_ok(), is_free);
-            let outcome = node.log.retry_copy().unwrap().unwrap();
-            assert_eq!(outcome.contains("in the same place"), is_free, "{outcome}");
-            drop(node);
-            match try_open(temp.path()) {
-                Ok(node) => assert!(is_free && node.log_end.offset == 3),
-                Err(error) => {
-                    assert!(!is_free && matches!(error, StorageError::SavedFiles { .. }), "{error}")
+            if let Some(name) = other {
+                let path = temp.path().join(name);
+                fs::write(&path, "version=1\ncluster.id=d\nnode.id=1\n").unwrap();
+                let refusal = node.log.prepare_replacement().unwrap_err().to_string();
+                assert!(refusal.contains(name), "{refusal}");
+                if name.ends_with(&segment_file_name(2)) {
+                    assert!(node.log.retry_copy().unwrap().unwrap().contains(".saved"));
+                    continue;
                 }
+                assert!(node.log.retry_copy().unwrap().is_err(), "{name}");
+                fs::remove_file(path).unwrap();
             }
+            node.log.prepare_replacement().unwrap();
+            assert!(node.log.retry_copy().unwrap().unwrap().contains("in the same place"));
+            drop(node);
+            assert_eq!(open(temp.path()).log_end.offset, 3);
         }
     }
-}
-
-fn format_again(root: &Path) {
-    let meta =
-        MetaProperties { cluster_id: "d".to_owned(), node_id: NodeId(1), directory_id: None };
-    meta.save(&FileDisk, root, 0).expect("formatted");
 }
 
 #[test]

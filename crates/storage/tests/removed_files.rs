@@ -16,7 +16,7 @@ pub fn open(root: &Path) -> NodeDir {
     try_open(root).expect("opened")
 }
 
-pub fn try_open(root: &Path) -> Result<NodeDir, StorageError> {
+fn try_open(root: &Path) -> Result<NodeDir, StorageError> {
     let config = NodeDirConfig {
         root: root.to_owned(),
         other_roots: Vec::new(),

@@ -34,6 +34,10 @@ impl MarkThread {
     ) -> std::io::Result<MarkThread> {
         let (mut newest, mut is_saved) = (store.load().ok().flatten(), true);
         MarkThread::start_with(move |mark| {
+            if telemetry.holds_last_copy() {
+                (newest, is_saved) = (mark.or(newest.take()), false);
+                return;
+            }
             telemetry.saving_since.send_replace(Some(telemetry.clock.time()));
             // The mark may be out of date: a save that fails is repeated within a second.
             let is_due = mark.is_some() || !is_saved || store.is_missing();

@@ -30,34 +30,44 @@ pub(super) fn rescue(log: &mut LogWriter, copy: Option<&MemoryCopy>, telemetry: 
 fn repeat(telemetry: &Telemetry, mut attempt: impl FnMut() -> Result<String, Failed>) {
     // The first attempt can take long too.
     telemetry.hold_last_copy(true);
-    let mut last_advice = String::new();
+    let mut last_problem = String::new();
     let result = loop {
+        // The operator may repair the directory, and stop the process at once.
+        let is_last = telemetry.is_stopping();
         match attempt() {
             Ok(outcome) => break Ok(outcome),
-            Err(Failed::ForNow(error)) if !telemetry.is_stopping() => {
+            Err(Failed::ForNow(error)) if !is_last => {
                 let advice = advice(&error);
-                if advice != last_advice {
+                // The names of temporary files differ in each attempt.
+                let is_io = matches!(error, StorageError::Io { .. });
+                let problem = if is_io { advice.clone() } else { error.to_string() };
+                if problem != last_problem {
                     tracing::error!(
                         "this process cannot write the metadata again: {error}. {advice}. It may have the last copy, so it keeps running, \
                          serves nobody, and tries again. If the other voters work, you can stop it instead, and run `quorate quorum \
                          replace-controller` here"
                     );
                 }
-                last_advice = advice;
+                last_problem = problem;
                 std::thread::sleep(PAUSE);
             }
-            Err(Failed::ForNow(error)) => break Err(error.to_string()),
+            // The directory may be another log's, so the mark and the votes stay out of it too.
+            Err(Failed::ForNow(error)) => return give_up(&error.to_string()),
             Err(Failed::ForGood(why)) => break Err(why),
         }
     };
     telemetry.hold_last_copy(false);
     match result {
         Ok(outcome) => tracing::warn!("{outcome}"),
-        Err(why) => tracing::error!(
-            "this process could not write the metadata again from its memory: {why}. If the other voters work, run `quorate \
-             quorum replace-controller` here. If their files are damaged too, see docs/guide/recover.md"
-        ),
+        Err(why) => give_up(&why),
     }
+}
+
+fn give_up(why: &str) {
+    tracing::error!(
+        "this process could not write the metadata again from its memory: {why}. If the other voters work, run `quorate \
+         quorum replace-controller` here. If their files are damaged too, see docs/guide/recover.md"
+    );
 }
 
 /// Deleted files come first, because they have the history. But they keep their space while they are open, and a snapshot from memory
@@ -80,10 +90,12 @@ fn attempt(log: &mut LogWriter, copy: Option<&MemoryCopy>) -> Result<String, Fai
     }
 }
 
-/// The same for each repetition of an error, although the names of temporary files differ.
+/// What the operator can do about an error.
 fn advice(error: &StorageError) -> String {
     match error {
-        StorageError::FilesRemoved { .. } => "Do not stop it before that".to_owned(),
+        StorageError::FilesRemoved { .. } | StorageError::OtherLogInPlace { .. } => {
+            "Nothing was written".to_owned()
+        }
         StorageError::Io { source, .. } if source.kind() == ErrorKind::ReadOnlyFilesystem => {
             format!(
                 "Make that path writable. If it is read-only just for this service, as under systemd, create the service's directory DIR \

@@ -5,6 +5,7 @@
 //! Another thread looks for them, because a look that hangs would keep this node out of the next election.
 
 use super::queue::{CoreQueue, FailIfPanicking};
+use crate::telemetry::Telemetry;
 use quorate_node_io::VoteFiles;
 use quorate_raft::ElectionState;
 use quorate_storage::StorageError;
@@ -35,7 +36,11 @@ pub struct VotesGone;
 
 impl VoteThread {
     /// Starts the thread.
-    pub fn start(mut store: VoteFiles, core: CoreQueue) -> io::Result<VoteThread> {
+    pub fn start(
+        mut store: VoteFiles,
+        core: CoreQueue,
+        telemetry: Arc<Telemetry>,
+    ) -> io::Result<VoteThread> {
         let (jobs, queue) = channel::<Job>();
         let jobs = Arc::new(jobs);
         let (is_missing, handle) = (store.0.missing_file_check(), Arc::downgrade(&jobs));
@@ -54,6 +59,7 @@ impl VoteThread {
             for job in queue {
                 match job {
                     Job::Save(state, done) => drop(done.send(store.save(&state))),
+                    Job::PutBack(_) if telemetry.holds_last_copy() => {}
                     Job::PutBack(_done) => put_back(&store),
                 }
             }

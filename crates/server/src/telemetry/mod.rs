@@ -169,7 +169,7 @@ impl Telemetry {
         self.holds_last_copy.store(holds, Relaxed);
     }
 
-    /// Whether that is so. The process must not end by itself then.
+    /// Whether that is so. The process must neither end by itself then, nor write its votes or its mark.
     pub fn holds_last_copy(&self) -> bool {
         self.holds_last_copy.load(Relaxed)
     }

@@ -7,7 +7,7 @@ use crate::own_snapshots::Origin;
 use crate::recovery::{check_partition_metadata, segments_in};
 use crate::segment::file_name;
 use quorate_base::OffsetAndEpoch;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 impl LogWriter {
     /// Why the next start would fail, or would not be that of the same voter, although no file is missing. Changes nothing. A file
@@ -44,12 +44,22 @@ impl LogWriter {
         snapshot.chain(segments).find_map(|(path, opened)| why_unusable(path, &opened.err()?))
     }
 
-    /// Whether the directory has another identity, or a segment that this log never had.
-    pub(super) fn has_other_log(&self) -> Result<bool, StorageError> {
-        let segments = segments_in(self.disk.as_ref(), &self.dir)?;
-        let shared = read_lock(&self.shared);
+    /// A file that shows another log in this directory: another identity, a segment that this log never had, or a later snapshot.
+    pub(super) fn file_of_other_log(&self) -> Option<PathBuf> {
+        let segments = segments_in(self.disk.as_ref(), &self.dir).unwrap_or_default();
+        let (snapshots, shared) = (self.snapshots(), read_lock(&self.shared));
         let is_own = |base: &i64| shared.segments.iter().any(|it| it.base_offset == *base);
-        Ok(!segments.iter().all(is_own) || self.changed_identity().is_ok_and(|it| it.is_some()))
+        let segment = segments.into_iter().find(|it| !is_own(it));
+        let is_later = |id: &OffsetAndEpoch| {
+            id.offset > shared.log_end && self.own_snapshots.origin(*id) == Origin::Foreign
+        };
+        let snapshot = snapshots.newest().ok().flatten().filter(is_later);
+        let has_other_identity = self.changed_identity().is_ok_and(|it| it.is_some());
+        let identity = self.meta_properties.as_ref().filter(|_| has_other_identity);
+        segment
+            .map(|it| self.dir.join(file_name(it)))
+            .or(snapshot.map(|it| snapshots.path(it)))
+            .or(identity.map(|(path, _)| path.clone()))
     }
 
     fn changed_identity(&self) -> Result<Option<String>, StorageError> {

@@ -275,8 +275,8 @@ impl LogWriter {
         self.put_back_meta_properties().map(drop)
     }
 
-    /// Makes the directory ready for [`LogWriter::replace_damaged`]. [`StorageError::FilesRemoved`] says what the operator has to do
-    /// first, if the directory was moved or unmounted, or if another log has taken its place.
+    /// Makes the directory ready for [`LogWriter::replace_damaged`]. If it was moved or unmounted, or if another log has taken
+    /// its place, the error says what the operator has to do first.
     pub fn prepare_replacement(&self) -> Result<(), StorageError> {
         let file = last(&read_lock(&self.shared)).path.clone();
         if self.check_no_original_remains().is_err() && !self.has_new_folder() {
@@ -287,13 +287,11 @@ impl LogWriter {
             );
             return Err(StorageError::FilesRemoved { file, outcome });
         }
-        self.put_back_directory()?;
-        if self.is_displaced()? || self.has_foreign_segment()? {
-            let outcome =
-                "Another log is in its place now. Move that to another directory".to_owned();
-            return Err(StorageError::FilesRemoved { file, outcome });
+        self.check_not_displaced()?;
+        if let Some(file) = self.foreign_segment()? {
+            return Err(StorageError::OtherLogInPlace { file });
         }
-        Ok(())
+        self.put_back_directory()
     }
 
     /// Whether the log's folder exists, and is not just the mount point that an unmounted volume has left.
@@ -303,27 +301,34 @@ impl LogWriter {
         self.disk.list(&self.dir).is_ok() && (is_mounted(&now) || !is_mounted(&self.volumes))
     }
 
-    /// Whether this log was deleted, and its directory was formatted or restored since.
-    fn is_displaced(&self) -> Result<bool, StorageError> {
+    /// Fails if this log has lost its place to another one. Their files must not be mixed: only the operator can choose.
+    fn check_not_displaced(&self) -> Result<(), StorageError> {
         let is_in_place = {
             let shared = read_lock(&self.shared);
             last(&shared).file.has_name(&last(&shared).path)
         };
-        Ok(!is_in_place && self.has_other_log()?)
+        let other = if is_in_place { None } else { self.file_of_other_log() };
+        other.map_or(Ok(()), |file| Err(StorageError::OtherLogInPlace { file }))
     }
 
-    /// Whether a file with content has taken the name of a segment.
-    fn has_foreign_segment(&self) -> Result<bool, StorageError> {
-        let shared = read_lock(&self.shared);
-        let mut removed = shared.segments.iter().filter(|it| !it.file.has_name(&it.path));
-        removed.try_fold(false, |found, it| Ok(found || self.is_taken(&it.path)?))
+    /// A file with content that has taken the name of a segment.
+    fn foreign_segment(&self) -> Result<Option<PathBuf>, StorageError> {
+        for segment in &read_lock(&self.shared).segments {
+            if !segment.file.has_name(&segment.path) && self.is_taken(&segment.path)? {
+                return Ok(Some(segment.path.clone()));
+            }
+        }
+        Ok(None)
     }
 
     /// Returns the files that could not get their own name. Each other copy is opened, so that the next attempt knows it as its own.
     fn write_files(&mut self) -> Result<Vec<PathBuf>, StorageError> {
         self.check_no_original_remains()?;
+        // A log that still has a name is not lost with this process.
+        if !last(&read_lock(&self.shared)).file.has_any_name() {
+            self.check_not_displaced()?;
+        }
         self.put_back_directory()?;
-        let is_displaced = self.is_displaced()?;
         let (older, needed) = {
             let shared = read_lock(&self.shared);
             let needed = self.needed_segments(&shared.segments);
@@ -340,7 +345,7 @@ impl LogWriter {
             if file.has_name(&path) {
                 continue;
             }
-            let is_taken = is_displaced || self.is_taken(&path)?;
+            let is_taken = self.is_taken(&path)?;
             let to = if is_taken { with_suffix(&path, SAVED_SUFFIX) } else { path };
             copy(&self.disk, &file, 0..size, &to)?;
             if snapshot.is_some() {
@@ -353,9 +358,7 @@ impl LogWriter {
             }
         }
         // The snapshot has the records of the older segments. They get the room that is left, the newest first, so there is no gap.
-        if !is_displaced
-            && older.iter().all(|(_, file, size)| file.len().is_ok_and(|len| len == *size))
-        {
+        if older.iter().all(|(_, file, size)| file.len().is_ok_and(|len| len == *size)) {
             let _ = older
                 .iter()
                 .rev()
