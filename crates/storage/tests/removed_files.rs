@@ -418,6 +418,9 @@ fn interrupted_copy_of_a_snapshot_replaces_nothing() {
     let retention = Retention { max_bytes: Some(1), max_ms: None, min_ms: None, free_bytes: None };
     clean(&mut node.log, &node.snapshots, retention, 3, 0).expect("cleaned");
     assert!(node.log.find_foreign_file().is_some_and(|it| it.contains("may be incomplete")));
+    let own = node.snapshots.path(SNAPSHOT);
+    fs::remove_file(&own).expect("deleted");
+    assert_eq!(node.log.check_in_place().expect("it is still open"), [own]);
     drop(node);
     fs::remove_file(copy).expect("deleted");
     assert_eq!(open(temp.path()).newest_snapshot, Some(SNAPSHOT));
