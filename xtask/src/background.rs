@@ -1,4 +1,4 @@
-//! Runs steps that only compute, while the tests of another step wait.
+//! Runs steps that only compute, while the tests of other steps wait.
 //!
 //! Tests with processes leave the cores idle most of the time, but more of them at once would miss deadlines. So the steps
 //! here get the scheduler's idle priority: they lose their core whenever a test needs it.
@@ -6,11 +6,7 @@ use crate::steps::target_directory;
 use crate::tools;
 use std::fs::{self, File};
 use std::process::{Command, Stdio};
-use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
-
-/// Locked while steps run in the background.
-static BUSY: Mutex<()> = Mutex::new(());
 
 /// The files in which the two versions of control groups keep a limit for processor time, and how they say that there is none.
 const QUOTAS: [(&str, &str); 2] =
@@ -34,19 +30,12 @@ pub fn is_possible() -> bool {
 }
 
 /// Calls `foreground`. Meanwhile, these steps run one after the other. Returns when all have ended.
-pub fn run_during<T>(steps: &[&str], foreground: impl FnOnce() -> T) -> (T, Vec<EndedStep>) {
+pub fn run_during(steps: &[&str], foreground: impl FnOnce()) -> Vec<EndedStep> {
     std::thread::scope(|scope| {
-        let background = scope.spawn(|| {
-            let _busy = BUSY.lock().unwrap_or_else(PoisonError::into_inner);
-            steps.iter().map(|step| run_step(step)).collect()
-        });
-        (foreground(), background.join().expect("running a step does not panic"))
+        let background = scope.spawn(|| steps.iter().map(|step| run_step(step)).collect());
+        foreground();
+        background.join().expect("running a step does not panic")
     })
-}
-
-/// Waits until no step runs in the background.
-pub fn wait() {
-    drop(BUSY.lock());
 }
 
 fn run_step(step: &str) -> EndedStep {

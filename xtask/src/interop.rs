@@ -55,7 +55,7 @@ const DRILLS_ONLY: [&str; 41] = [
 ];
 
 /// Tests that compare a time with a limit, and need the processors for it. Nothing else runs next to them.
-const ALONE: [&str; 2] = ["balancer_large::", "own_changes::"];
+const TIMED: [&str; 2] = ["balancer_large::", "own_changes::"];
 
 /// The tests of a quick run: brokers, tools and clients with one controller, and a quorum that loses its leader.
 const QUICK: [&str; 3] = [
@@ -98,9 +98,14 @@ pub fn ci(size: Size) -> Result<(), String> {
     }
     let jobs = jobs(size, |test| match size {
         Size::Quick => starts_with_any(test, &QUICK),
-        Size::All => !is_left_to_drills(test),
+        Size::All => !is_left_to_drills(test) && !starts_with_any(test, &TIMED),
     })?;
     test_programs::run(jobs, AT_ONCE, "interop")
+}
+
+/// The tests that [`ci`] leaves out, because they measure time.
+pub fn timed_jobs() -> Result<Vec<Job>, String> {
+    jobs(Size::All, |test| !is_left_to_drills(test) && starts_with_any(test, &TIMED))
 }
 
 /// Runs all tests of quorums for twenty rounds, where CI runs only a few, and all tests that CI leaves out.
@@ -135,7 +140,7 @@ fn jobs(size: Size, is_chosen: impl Fn(&str) -> bool) -> Result<Vec<Job>, String
             .args(["--exact", &name, "--nocapture"])
             .env("QUORATE_BIN", &quorate)
             .env("QUORATE_CACHE", maven::cache_dir());
-        Job { runs_alone: starts_with_any(&name, &ALONE), name, command }
+        Job { name, command }
     };
     let tests = program.tests()?;
     check_names(&tests)?;
@@ -144,7 +149,7 @@ fn jobs(size: Size, is_chosen: impl Fn(&str) -> bool) -> Result<Vec<Job>, String
 
 /// A renamed test must not silently leave its list.
 fn check_names(tests: &[String]) -> Result<(), String> {
-    let names = [&DRILLS_ONLY[..], &ALONE, &QUICK, &DRILLS].concat();
+    let names = [&DRILLS_ONLY[..], &TIMED, &QUICK, &DRILLS].concat();
     let unknown =
         Vec::from_iter(names.iter().filter(|name| !tests.iter().any(|it| it.contains(*name))));
     if unknown.is_empty() {

@@ -94,7 +94,7 @@ fn jobs(quorate: &Path) -> Result<Vec<Job>, String> {
                 true => test,
                 false => format!("{}::{test}", program.name),
             };
-            jobs.push(Job { name, command, runs_alone: false });
+            jobs.push(Job { name, command });
         }
     }
     Ok(jobs)

@@ -109,8 +109,6 @@ pub fn built_by(build: Command) -> Result<Vec<TestProgram>, String> {
 pub struct Job {
     pub name: String,
     pub command: Command,
-    /// It measures time, so no other job may take the processors.
-    pub runs_alone: bool,
 }
 
 /// How many of the slowest jobs are listed at the end.
@@ -123,7 +121,7 @@ struct Ended {
     result: Result<(), String>,
 }
 
-/// Runs the jobs in this order, `at_once` at a time, and then those that run alone. A failed one does not stop the others.
+/// Runs the jobs in this order, `at_once` at a time. A failed one does not stop the others.
 /// The error contains the output of each failed job. All outputs are in the folder `logs` of the target directory.
 pub fn run(jobs: Vec<Job>, at_once: usize, logs: &str) -> Result<(), String> {
     if jobs.is_empty() {
@@ -132,12 +130,7 @@ pub fn run(jobs: Vec<Job>, at_once: usize, logs: &str) -> Result<(), String> {
     let logs = steps::target_directory()?.join(logs);
     fs::create_dir_all(&logs).map_err(|e| format!("cannot create {}: {e}", logs.display()))?;
     println!("{} runs, {at_once} at a time; their output is in {}", jobs.len(), logs.display());
-    let (alone, together): (Vec<Job>, _) = jobs.into_iter().partition(|it| it.runs_alone);
-    let mut ended = run_together(together, at_once, &logs);
-    if !alone.is_empty() {
-        crate::background::wait();
-    }
-    ended.extend(run_together(alone, 1, &logs));
+    let mut ended = run_together(jobs, at_once, &logs);
     ended.sort_by_key(|it| Reverse(it.seconds));
     for Ended { name, seconds, .. } in ended.iter().take(SLOWEST_SHOWN) {
         println!("slow   {seconds:4} s  {name}");
@@ -152,7 +145,7 @@ pub fn run(jobs: Vec<Job>, at_once: usize, logs: &str) -> Result<(), String> {
 }
 
 fn run_together(jobs: Vec<Job>, at_once: usize, logs: &Path) -> Vec<Ended> {
-    in_parallel(jobs, at_once, |Job { name, command, .. }| {
+    in_parallel(jobs, at_once, |Job { name, command }| {
         let start = Instant::now();
         let result = run_one(command, logs.join(format!("{}.log", name.replace("::", "."))));
         let seconds = start.elapsed().as_secs();

@@ -24,10 +24,15 @@ struct Step {
     /// Whether a quick run includes this step.
     is_quick: bool,
     needs_kafka: bool,
-    /// The step during which this one runs in the background, if both are chosen. It must not depend on time.
-    during: Option<&'static str>,
+    /// The steps during which this one runs in the background, if one of them is chosen. It must not depend on time.
+    during: &'static [&'static str],
     run: fn(Size) -> Result<(), String>,
 }
+
+/// Consecutive steps that do not need the optimized program.
+const BEFORE_RELEASE: &[&str] = &["unit", "jars", "verify-schema", "kube-programs"];
+/// Consecutive steps that use it.
+const WITH_RELEASE: &[&str] = &["interop", "packages", "differential", "suites", "kube", "demo"];
 
 const STEPS: &[Step] = &[
     Step {
@@ -35,7 +40,7 @@ const STEPS: &[Step] = &[
         what: "the code is formatted",
         is_quick: true,
         needs_kafka: false,
-        during: None,
+        during: &[],
         run: |_| fmt(),
     },
     Step {
@@ -43,7 +48,7 @@ const STEPS: &[Step] = &[
         what: "generated code is what the schema says",
         is_quick: true,
         needs_kafka: false,
-        during: None,
+        during: &[],
         run: |_| codegen::codegen(true),
     },
     Step {
@@ -51,7 +56,7 @@ const STEPS: &[Step] = &[
         what: "dependency direction, purity, house rules",
         is_quick: true,
         needs_kafka: false,
-        during: None,
+        during: &[],
         run: |_| tidy::tidy(),
     },
     Step {
@@ -59,7 +64,7 @@ const STEPS: &[Step] = &[
         what: "no warnings",
         is_quick: true,
         needs_kafka: false,
-        during: Some("interop"),
+        during: WITH_RELEASE,
         run: |_| clippy(),
     },
     Step {
@@ -67,15 +72,15 @@ const STEPS: &[Step] = &[
         what: "tests without Kafka",
         is_quick: true,
         needs_kafka: false,
-        during: None,
-        run: |_| without_kafka("unit", |file| !SEARCHES.contains(&file)),
+        during: &[],
+        run: |_| without_kafka("unit", |file| !SEARCHES.contains(&file) && !TIMED.contains(&file)),
     },
     Step {
         name: "searches",
         what: "tests without Kafka that try very many cases",
         is_quick: false,
         needs_kafka: false,
-        during: Some("interop"),
+        during: WITH_RELEASE,
         run: |_| without_kafka("searches", |file| SEARCHES.contains(&file)),
     },
     Step {
@@ -83,7 +88,7 @@ const STEPS: &[Step] = &[
         what: "simulated quorums under faults, and known bugs are found",
         is_quick: true,
         needs_kafka: false,
-        during: Some("interop"),
+        during: WITH_RELEASE,
         run: sim::ci,
     },
     Step {
@@ -91,7 +96,7 @@ const STEPS: &[Step] = &[
         what: "the optimized program is built",
         is_quick: false,
         needs_kafka: false,
-        during: Some("unit"),
+        during: BEFORE_RELEASE,
         run: |_| real_kafka::binary_under_test().map(drop),
     },
     Step {
@@ -99,7 +104,7 @@ const STEPS: &[Step] = &[
         what: "the Kafka jars are in the cache",
         is_quick: true,
         needs_kafka: true,
-        during: None,
+        during: &[],
         run: jars,
     },
     Step {
@@ -107,15 +112,23 @@ const STEPS: &[Step] = &[
         what: "our schema is Kafka's",
         is_quick: false,
         needs_kafka: true,
-        during: None,
+        during: &[],
         run: |_| verify_schema::verify_schema(),
+    },
+    Step {
+        name: "kube-programs",
+        what: "Kubernetes' programs and Strimzi's definitions are in the cache",
+        is_quick: false,
+        needs_kafka: true,
+        during: &[],
+        run: |_| kube::prepare().map(drop),
     },
     Step {
         name: "interop",
         what: "tests with real Kafka",
         is_quick: true,
         needs_kafka: true,
-        during: None,
+        during: &[],
         run: interop::ci,
     },
     Step {
@@ -123,7 +136,7 @@ const STEPS: &[Step] = &[
         what: "a release is reproducible, and its packages can be installed, upgraded and removed",
         is_quick: false,
         needs_kafka: false,
-        during: None,
+        during: &[],
         run: |_| dist::trial::ci(),
     },
     Step {
@@ -131,7 +144,7 @@ const STEPS: &[Step] = &[
         what: "Kafka's controller and ours, asked the same",
         is_quick: false,
         needs_kafka: true,
-        during: None,
+        during: &[],
         run: |_| differential::corpus(),
     },
     Step {
@@ -139,23 +152,15 @@ const STEPS: &[Step] = &[
         what: "some of Kafka's own tests, with our controllers",
         is_quick: false,
         needs_kafka: true,
-        during: None,
+        during: &[],
         run: |_| suites::slice(),
-    },
-    Step {
-        name: "kube-programs",
-        what: "Kubernetes' programs and Strimzi's definitions are in the cache",
-        is_quick: false,
-        needs_kafka: true,
-        during: Some("interop"),
-        run: |_| kube::prepare().map(drop),
     },
     Step {
         name: "kube",
         what: "some of the operator's tests with a real Kubernetes API",
         is_quick: false,
         needs_kafka: true,
-        during: None,
+        during: &[],
         run: |_| kube::ci(),
     },
     Step {
@@ -163,8 +168,16 @@ const STEPS: &[Step] = &[
         what: "the demo of the README",
         is_quick: false,
         needs_kafka: true,
-        during: None,
+        during: &[],
         run: |_| demo::ci(),
+    },
+    Step {
+        name: "timed",
+        what: "tests that measure time, one by one",
+        is_quick: false,
+        needs_kafka: true,
+        during: &[],
+        run: |_| timed(),
     },
 ];
 
@@ -199,15 +212,18 @@ pub fn test(args: &[&str], install: bool) -> Result<(), String> {
     let start = Instant::now();
     let mut report = Report { count: chosen.len(), ..Report::default() };
     // A quick run stops at the first failure, so it keeps its order.
-    for (step, meanwhile) in schedule(&chosen, size == Size::All && background::is_possible()) {
+    for (steps, meanwhile) in schedule(&chosen, size == Size::All && background::is_possible()) {
         let names: Vec<&str> = meanwhile.iter().map(|it| it.name).collect();
-        report.begin(step);
         if !names.is_empty() {
             println!("in the background: {}", names.join(", "));
         }
-        let step_start = Instant::now();
-        let (result, ended) = background::run_during(&names, || (step.run)(size));
-        report.end(step, result, &step_start.elapsed().as_secs().to_string());
+        let ended = background::run_during(&names, || {
+            for step in steps {
+                report.begin(step);
+                let (start, result) = (Instant::now(), (step.run)(size));
+                report.end(step, result, &start.elapsed().as_secs().to_string());
+            }
+        });
         for (other, ended) in meanwhile.into_iter().zip(ended) {
             report.begin(other);
             print!("{}", ended.output);
@@ -235,15 +251,17 @@ pub fn step(name: &str) -> Result<(), String> {
     (step.run)(Size::All)
 }
 
-/// The steps in their order, each with those that run during it.
-fn schedule<'a>(chosen: &[&'a Step], has_background: bool) -> Vec<(&'a Step, Vec<&'a Step>)> {
-    let host = |step: &Step| {
-        step.during.filter(|name| has_background && chosen.iter().any(|it| it.name == *name))
+/// The steps in their order, in groups, each with the steps that run during it.
+fn schedule<'a>(chosen: &[&'a Step], has_background: bool) -> Vec<(Vec<&'a Step>, Vec<&'a Step>)> {
+    let has_host = |step: &&Step| chosen.iter().any(|it| step.during.contains(&it.name));
+    let (behind, in_front): (Vec<&Step>, Vec<&Step>) =
+        chosen.iter().partition(|it| has_background && has_host(it));
+    let during = |host: &Step| {
+        Vec::from_iter(behind.iter().copied().filter(|it| it.during.contains(&host.name)))
     };
-    let with_others = |step: &'a Step| {
-        (step, chosen.iter().copied().filter(|it| host(it) == Some(step.name)).collect())
-    };
-    chosen.iter().copied().filter(|it| host(it).is_none()).map(with_others).collect()
+    let share_one =
+        |one: &&Step, next: &&Step| during(one).iter().any(|it| it.during.contains(&next.name));
+    in_front.chunk_by(share_one).map(|steps| (steps.to_vec(), during(steps[0]))).collect()
 }
 
 /// Prints the beginning and the end of each step, and remembers how they ended.
@@ -259,7 +277,7 @@ impl Report {
         println!("[{}/{}] {}: {}", self.times.len() + 1, self.count, step.name, step.what);
     }
 
-    /// The seconds of a step in the background are in parentheses, because they are part of another step's.
+    /// The seconds of a step in the background are in parentheses, because they are part of other steps' time.
     fn end(&mut self, step: &Step, result: Result<(), String>, seconds: &str) {
         let (name, count) = (step.name, self.count);
         self.times.push(format!("{name} {seconds}"));
@@ -286,7 +304,7 @@ fn clippy() -> Result<(), String> {
 const UNIT_TESTS_AT_ONCE: usize = 2;
 
 /// Files of tests that load the processors and measure how long others wait.
-const UNIT_TESTS_ALONE: [&str; 1] = ["server::handshakes"];
+const TIMED: [&str; 1] = ["server::handshakes"];
 
 /// Files of tests that compute for a long time, and pass however long that takes.
 const SEARCHES: [&str; 7] = [
@@ -299,8 +317,19 @@ const SEARCHES: [&str; 7] = [
     "reconciler::search",
 ];
 
-/// Runs the chosen files of tests. The tests with Kafka or Kubernetes, and those of the simulator, are later steps.
+fn timed() -> Result<(), String> {
+    let mut jobs = unit_jobs(|file| TIMED.contains(&file))?;
+    jobs.iter_mut().for_each(|it| _ = it.command.arg("--test-threads=1"));
+    jobs.extend(interop::timed_jobs()?);
+    test_programs::run(jobs, 1, "timed")
+}
+
 fn without_kafka(step: &str, is_chosen: fn(&str) -> bool) -> Result<(), String> {
+    test_programs::run(unit_jobs(is_chosen)?, UNIT_TESTS_AT_ONCE, step)
+}
+
+/// A job for each chosen file of tests. The tests with Kafka or Kubernetes, and those of the simulator, are other steps.
+fn unit_jobs(is_chosen: fn(&str) -> bool) -> Result<Vec<Job>, String> {
     let is_unit = |it: &TestProgram| {
         !interop::needs_kafka(it) && !it.is_in("kube-tests") && it.name != sim::OLD_SEEDS
     };
@@ -322,12 +351,10 @@ fn without_kafka(step: &str, is_chosen: fn(&str) -> bool) -> Result<(), String> 
                     }
                 }
             }
-            let runs_alone = UNIT_TESTS_ALONE.contains(&name.as_str());
-            command.args(runs_alone.then_some("--test-threads=1"));
-            jobs.push(Job { name, command, runs_alone });
+            jobs.push(Job { name, command });
         }
     }
-    test_programs::run(jobs, UNIT_TESTS_AT_ONCE, step)
+    Ok(jobs)
 }
 
 /// Fetches the jars of the releases that the selected tests start.
@@ -344,8 +371,8 @@ mod tests {
 
     fn names(chosen: &[&str], has_background: bool) -> Vec<String> {
         let chosen: Vec<&Step> = STEPS.iter().filter(|it| chosen.contains(&it.name)).collect();
-        let joined = |(step, others): (&Step, Vec<&Step>)| {
-            others.iter().fold(step.name.to_owned(), |all, it| format!("{all}+{}", it.name))
+        let joined = |(steps, others): (Vec<&Step>, Vec<&Step>)| {
+            Vec::from_iter(steps.iter().chain(&others).map(|it| it.name)).join("+")
         };
         schedule(&chosen, has_background).into_iter().map(joined).collect()
     }
@@ -365,5 +392,9 @@ mod tests {
     fn step_needs_its_host_for_the_background() {
         assert_eq!(names(&["unit", "sim"], true), ["unit", "sim"]);
         assert_eq!(names(&["unit", "sim", "interop"], true), ["unit", "interop+sim"]);
+        assert_eq!(
+            names(&["sim", "interop", "demo", "timed"], true),
+            ["interop+demo+sim", "timed"]
+        );
     }
 }
