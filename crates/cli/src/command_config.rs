@@ -36,7 +36,7 @@ pub fn client_options(
     options_from(own.or(node), args, addresses, defaults)
 }
 
-/// The options for the addresses of `--cluster` or of the environment. Those may be brokers, so they never get a node's login.
+/// The options for the addresses of `--cluster` or of the environment. Those may be brokers, so they never get the login in `--config`.
 pub fn session_options(args: &Parsed, addresses: &[String]) -> Result<Options, Failure> {
     let own = args
         .value("command-config")

@@ -5,7 +5,7 @@ use crate::command_config::session_options;
 use crate::failure::Failure;
 use crate::shadow::arguments::Bootstrap;
 use quorate_base::NodeId;
-use quorate_client::host_port;
+use quorate_client::{Options, host_port};
 use quorate_config::StorageConfig;
 use quorate_config::address::parse_voter;
 use quorate_inspect::recover::{Answer, ProbeResult, probe};
@@ -63,15 +63,17 @@ pub fn registered(image: &Image) -> Vec<Peer> {
 
 /// Also asks the controllers that `--cluster` or the environment leads to, unless `probed` has a leader. The quorum may have moved to voters
 /// that no given file knows. Brokers and other clusters are left out. Fails if the session's own settings are wrong.
+///
+/// Returns the login that has got the added answers. A broker may have named their addresses, so no other login may go there.
 pub fn add_session(
     args: &Parsed,
     cluster_id: &str,
     probed: &mut Vec<ProbeResult>,
-) -> Result<(), Failure> {
+) -> Result<Option<Options>, Failure> {
     if probed.iter().any(|it| matches!(it.answer, Answer::Leader { .. })) {
-        return Ok(());
+        return Ok(None);
     }
-    let Some(session) = Bootstrap::of_any_session(args)? else { return Ok(()) };
+    let Some(session) = Bootstrap::of_any_session(args)? else { return Ok(None) };
     let client = session_options(args, &session.addresses)?;
     // A controller that has denied the node's login may take that of the session.
     let is_settled = |address: &String| {
@@ -87,5 +89,5 @@ pub fn add_session(
         _ => probed.iter().all(|known| known.address != it.address),
     });
     probed.extend(found);
-    Ok(())
+    Ok(Some(client))
 }

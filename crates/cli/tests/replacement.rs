@@ -226,19 +226,33 @@ fn environment_is_asked_although_the_file_names_other_controllers() {
     format_alone(&new, &meta.cluster_id, ("QUORATE_CLUSTER", "mistyped")).assert_err(2, "mistyped");
 }
 
+fn append(node: &Node, lines: &str) {
+    let text = fs::read_to_string(node.file()).unwrap();
+    fs::write(node.file(), format!("{text}\n{lines}\n")).unwrap();
+}
+
+const PLAIN: &str = "listener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT\nsasl.mechanism.controller.protocol=PLAIN\n\
+    sasl.enabled.mechanisms=PLAIN\nlistener.name.controller.plain.sasl.jaas.config=\
+    org.apache.kafka.common.security.plain.PlainLoginModule required username=\"c\" password=\"secret\" user_c=\"secret\";";
+
+/// With that login, this controller would say neither who leads nor who votes.
 #[test]
 fn login_of_a_node_does_not_go_to_the_session() {
     let moved = alone(&[]);
+    let session = ("QUORATE_BOOTSTRAP", moved.address.as_str());
     let meta = MetaProperties::load(&FileDisk, &moved.node.dir()).unwrap().unwrap();
-    let new = Node::dynamic(2);
-    let mut text = fs::read_to_string(new.file()).unwrap();
-    text += "\nlistener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT\nsasl.mechanism.controller.protocol=PLAIN\n\
-             sasl.enabled.mechanisms=PLAIN\nlistener.name.controller.plain.sasl.jaas.config=\
-             org.apache.kafka.common.security.plain.PlainLoginModule required username=\"c\" password=\"secret\" user_c=\"secret\";\n";
-    fs::write(new.file(), text).unwrap();
-    // With that login, this controller would not say who leads.
-    format_alone(&new, &meta.cluster_id, ("QUORATE_BOOTSTRAP", &moved.address))
-        .assert_err(3, "has a quorum already");
+    let new = Node::dynamic(1);
+    append(&new, PLAIN);
+    format_alone(&new, &meta.cluster_id, session).assert_err(3, "has a quorum already");
+    let voters = format!(
+        "--initial-controllers=1@127.0.0.1:1:{},3@127.0.0.1:2:AAAAAAAAAAEAAAAAAAAAAw",
+        meta.directory_id.unwrap()
+    );
+    quorate_with(
+        session,
+        &["storage", "format", "-t", &meta.cluster_id, "-c", &new.file(), &voters],
+    )
+    .assert_out(0, "");
 }
 
 #[test]
@@ -247,9 +261,7 @@ fn proxy_at_the_own_address_is_no_other_controller() {
     let address = proxy.local_addr().unwrap().to_string();
     std::thread::spawn(move || proxy.incoming().for_each(drop));
     let new = Node::dynamic(1);
-    let text = fs::read_to_string(new.file()).unwrap();
-    fs::write(new.file(), format!("{text}\nadvertised.listeners=CONTROLLER://{address}\n"))
-        .unwrap();
+    append(&new, &format!("advertised.listeners=CONTROLLER://{address}"));
     format_alone(&new, "MkU3OEVBNTcwNTJENDM2Qg", ("QUORATE_BOOTSTRAP", &address)).assert_out(0, "");
     assert!(new.dir().join("meta.properties").exists());
 }

@@ -182,6 +182,20 @@ fn format_does_not_overlook_a_quorum_that_rejects_it() {
     assert!(answer.err.contains("not a controller of cluster cluster-B"), "{answer:?}");
 }
 
+/// A load balancer may lead from the node's own address to the quorum.
+#[test]
+fn rejection_at_the_own_address_shows_another_controller() {
+    let files = Files::new();
+    let (_node, server) = start(&files);
+    let (lost, address) = (Node::dynamic(2), Ports(&server).of("LOGIN"));
+    let text = std::fs::read_to_string(lost.file()).expect("a file");
+    std::fs::write(lost.file(), format!("{text}advertised.listeners=CONTROLLER://{address}\n"))
+        .expect("a file");
+    let format = ["storage", "format", "--standalone", "-t", "cluster-A", "-c", &lost.file()];
+    quorate_with(("QUORATE_BOOTSTRAP", &address), &format)
+        .assert_err(3, "has rejected this command");
+}
+
 #[test]
 fn a_node_s_own_file_says_how_it_reaches_controllers() {
     let files = Files::new();

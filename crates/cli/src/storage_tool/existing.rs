@@ -51,26 +51,18 @@ pub fn check(
     let client = Options { client_id: "quorate-format".to_owned(), ..Options::default() };
     let asked: Vec<String> = others.iter().map(|it| it.address.clone()).collect();
     let client = client_options(args, &asked, client)?;
-    // In parallel: each may take seconds, and all of them may be down.
-    let mut answers: Vec<_> = std::thread::scope(|scope| {
-        let ask = |it: &peers::Peer| {
-            let (address, client) = ([(it.id, it.address.clone())], &client);
-            scope.spawn(move || probe(&address, cluster_id, client))
-        };
-        let running: Vec<_> = others.iter().map(ask).collect();
-        let answers = running.into_iter().filter_map(|it| it.join().ok());
-        answers.flatten().collect()
-    });
+    let addresses = Vec::from_iter(others.into_iter().map(|it| (it.id, it.address)));
+    let (mut answers, mut session) = (probe(&addresses, cluster_id, &client), None);
     if !matches!(voters, InitialVoters::None) {
-        peers::add_session(args, cluster_id, &mut answers)?;
-        // A proxy accepts connections also while this node is down.
-        let own = peers::own_address(config);
-        answers.retain(|it| {
-            Some(&it.address) != own.as_ref() || matches!(it.answer, Answer::Leader { .. })
-        });
+        session = peers::add_session(args, cluster_id, &mut answers)?;
     }
-    for probed in answers {
+    let own_address = peers::own_address(config);
+    for (index, probed) in answers.into_iter().enumerate() {
+        let client = session.as_ref().filter(|_| index >= addresses.len()).unwrap_or(&client);
+        let is_own = Some(&probed.address) == own_address.as_ref();
         let (address, epoch) = match probed.answer {
+            // A proxy accepts connections also while this node is down.
+            Answer::KnowsNoLeader(_) | Answer::Silent(_) if is_own => continue,
             Answer::NotThisQuorum(why) if begins_alone => {
                 eprintln!(
                     "WARNING: {} names a node that is not a controller of cluster {cluster_id}: {why}. If node {} has lost its disk, do \
@@ -88,7 +80,7 @@ pub fn check(
             }
             Answer::NoAnswer(_) | Answer::NotThisQuorum(_) => continue,
             // A proxy accepts connections also while its voter is down.
-            _ if args.has("only-join") && !accepts_this_node(&probed.address, &client) => continue,
+            _ if args.has("only-join") && !accepts_this_node(&probed.address, client) => continue,
             _ if is_static => return Ok(true),
             Answer::Leader { address, epoch } => (address, epoch),
             Answer::AccessDenied(why) if begins_alone => {
@@ -128,7 +120,7 @@ pub fn check(
             }
             Answer::KnowsNoLeader(_) | Answer::Silent(_) => continue,
         };
-        if own.is_some_and(|own| is_voter(&address, &client, own)) {
+        if own.is_some_and(|own| is_voter(&address, client, own)) {
             continue;
         }
         let (id, file) = (config.node_id, file.display());

@@ -3,11 +3,14 @@
 use quorate_base::{Epoch, NodeId};
 use quorate_client::{ClientError, Connection, LiveError, LiveLog, LiveOptions, Options, Step};
 use std::fmt;
+use std::panic::resume_unwind;
 use std::time::Duration;
 
 /// A node in the same network responds within milliseconds.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// Each address may take seconds, and all of them may be down.
+const AT_ONCE: usize = 16;
 
 /// The result for one address.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -55,7 +58,7 @@ impl fmt::Display for Answer {
     }
 }
 
-/// Probes each address once, with the name and the security settings of `client`.
+/// Probes each address once, with the name and the security settings of `client`. The results are in the same order.
 pub fn probe(
     addresses: &[(Option<NodeId>, String)],
     cluster_id: &str,
@@ -71,7 +74,15 @@ pub fn probe(
         address: address.clone(),
         answer: ask(address, cluster_id, &client),
     };
-    addresses.iter().map(ask).collect()
+    let mut answers = Vec::new();
+    for some in addresses.chunks(AT_ONCE) {
+        std::thread::scope(|scope| {
+            let running = Vec::from_iter(some.iter().map(|it| scope.spawn(|| ask(it))));
+            let ended = running.into_iter().map(|it| it.join());
+            answers.extend(ended.map(|it| it.unwrap_or_else(|panic| resume_unwind(panic))));
+        });
+    }
+    answers
 }
 
 /// If the connection is refused, no node is running there. A node that accepts it but does not respond may be a controller that hangs.
