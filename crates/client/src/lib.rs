@@ -47,6 +47,7 @@ pub use live_image::{LiveImage, Progress};
 pub use live_log::{Comparison, LiveError, LiveLog, LiveOptions, Step};
 pub use newest::{NEWEST_TRIED_MAX, versions_request};
 pub use one_cluster::OneCluster;
+pub use quorate_security::names::system_hides_dns_outage;
 pub use quorum::{CONTROLLERS, DescribedQuorum, NoLeader, Quorum, host_port};
 pub use session::{BeginLogin, Session, Traffic};
 pub use stream::{Stream, addresses_of};

@@ -97,19 +97,11 @@ fn without_connection(error: &ClientError) -> Answer {
     }
 }
 
-/// A lookup reports the result of its last source. If that comes after DNS, it calls each name unknown during an outage.
-fn hides_dns_outage(nsswitch: &str) -> bool {
-    let hosts =
-        nsswitch.lines().filter_map(|it| it.split('#').next()?.trim().strip_prefix("hosts:"));
-    let mut later = hosts.flat_map(str::split_whitespace).skip_while(|it| *it != "dns").skip(1);
-    later.any(|it| !it.contains('='))
-}
-
 fn ask(address: &str, cluster_id: &str, client: &Options) -> Answer {
     // A dead first name server costs more than the timeout of a request.
     let resolved = quorate_client::addresses_of(address, &Options::default());
     if let Err(error) = &resolved
-        && std::fs::read_to_string("/etc/nsswitch.conf").is_ok_and(|it| hides_dns_outage(&it))
+        && quorate_client::system_hides_dns_outage()
     {
         return Answer::NotChecked(format!(
             "{error}; with this machine's nsswitch.conf, a name server that is down looks the same"
@@ -161,13 +153,4 @@ fn failure_of_dns_is_no_dead_controller() {
     };
     assert!(matches!(of("Temporary failure in name resolution"), Answer::NotChecked(_)));
     assert!(matches!(of("Name or service not known"), Answer::NoAnswer(_)));
-}
-
-#[cfg(test)]
-#[test]
-fn source_after_dns_hides_its_outage() {
-    assert!(hides_dns_outage("passwd: files\nhosts:  files dns myhostname\n"));
-    assert!(!hides_dns_outage(
-        "hosts: files myhostname dns [NOTFOUND=return] # last\nrpc: files\n"
-    ));
 }
