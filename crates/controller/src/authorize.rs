@@ -1,6 +1,6 @@
 //! Authorization by the ACLs in the image, like Kafka's StandardAuthorizer (KIP-801).
 
-use crate::{Operation, Principal, Resource};
+use crate::{Operation, Principal, RequestContext, Resource};
 use quorate_metadata::{Acls, Patterns, StandardAcl, Str};
 use std::net::IpAddr;
 
@@ -23,7 +23,15 @@ impl AuthorizerConfig {
 
     /// Whether `quorate.controller.principals` lets the principal act as a controller.
     pub fn may_be_controller(&self, principal: &Principal) -> bool {
-        self.controllers.is_empty() || principal.is_among(&self.controllers)
+        // A broker can create a token for any owner, and has the key that derives all tokens.
+        let has_own_secret = !principal.token_authenticated;
+        self.controllers.is_empty() || (has_own_secret && principal.is_among(&self.controllers))
+    }
+
+    /// The same for the sender of a request. A broker decides whose name is in an Envelope.
+    pub fn may_come_from_controller(&self, context: &RequestContext) -> bool {
+        (self.controllers.is_empty() || context.envelope_sender.is_none())
+            && self.may_be_controller(&context.principal)
     }
 }
 

@@ -11,11 +11,7 @@ use quorate_protocol::ControllerRequest;
 /// Whether a request comes from a controller itself. `None` if the configuration does not name their principals.
 pub fn is_from_controller(config: &ControllerConfig, context: &RequestContext) -> Option<bool> {
     let authorizer = config.authorizer.as_ref().filter(|it| !it.controllers.is_empty())?;
-    // A broker decides whose name is in an Envelope.
-    let is_direct = context.envelope_sender.is_none();
-    // A broker can create a token for any owner, and has the key that derives all tokens.
-    let has_own_secret = !context.principal.token_authenticated;
-    Some(is_direct && has_own_secret && authorizer.may_be_controller(&context.principal))
+    Some(authorizer.may_come_from_controller(context))
 }
 
 /// Whether a password for `user` would let the sender act as a controller. Returns why it is refused. No permission is enough,

@@ -17,7 +17,7 @@ use super::host_names;
 use super::logins::{LOGIN_TIMEOUT, Login};
 use super::memory::Holder;
 use super::responses::Share;
-use super::rounds::Queue;
+use super::rounds::{Queue, take_turn};
 use crate::audit::PendingEntry;
 use crate::driver::queue::Reply;
 use crate::telemetry::since_start;
@@ -191,9 +191,7 @@ impl Connection {
         self.authentication.allows(frame.api, received).map_err(CloseReason::NotAuthenticated)?;
         let queue = self.queue(frame.client_id.as_deref());
         self.stream.queue_reads(&queue);
-        if let Some(queue) = queue {
-            Box::pin(queue.take_turn()).await;
-        }
+        take_turn(&queue).await;
         let mut refused = None;
         let client = self.client();
         let body_bytes = frame.body.len();
@@ -222,6 +220,9 @@ impl Connection {
                         let beats = heartbeat(&request);
                         let response = self.answer(&frame, request).await?;
                         self.watch_broker(beats, &response);
+                        if matches!(response, AnyResponse::Fetch(_)) {
+                            take_turn(&queue).await;
+                        }
                         response
                     }
                 };

@@ -55,6 +55,14 @@ impl Members {
         Members { voters: watch::channel(voters).1, brokers, rights: None, authorizer: None }
     }
 
+    /// With an authorizer, and no ACLs.
+    #[cfg(test)]
+    pub fn secured(self, rules: AuthorizerConfig) -> Members {
+        let image = quorate_metadata::Image::empty();
+        let published = watch::channel(PublishedImage { image, offset: 0, has_caught_up: true }).1;
+        Members { authorizer: Some(rules.clone()), rights: Some((rules, published)), ..self }
+    }
+
     /// Follows the published voters and brokers, and resolves their addresses on the current runtime.
     ///
     /// `peer_names` resolves the voters. Followers first call each other in an election, which must not depend on DNS.
@@ -125,7 +133,7 @@ impl Members {
         let by_client_id = || self.claimed_voter(context.client_id.as_ref()?);
         let replica = named.and_then(|id| NodeId::known(id.0).or_else(by_client_id));
         let holder = self.holder(address, Some(principal));
-        let is_voter = replica.is_some_and(|id| self.is_voter(id, principal, address));
+        let is_voter = replica.is_some_and(|id| self.is_voter(id, context));
         match is_voter {
             true => holder,
             false => Holder { trust: holder.trust.min(Trust::Known), ..holder },
@@ -140,23 +148,23 @@ impl Members {
         body_bytes: usize,
     ) -> Lane {
         let (lane, (principal, address)) = (Lane::of(request, body_bytes), context.charged_to());
-        if lane == Lane::Clients || !self.may_replicate(principal, address) {
+        // Nodes forward only for clients, and choose the name and the address in an Envelope.
+        let is_forwarded = context.envelope_sender.is_some();
+        if lane == Lane::Clients || is_forwarded || !self.may_replicate(principal, address) {
             return Lane::Clients;
         }
         let voter = context.client_id.as_ref().and_then(|it| self.claimed_voter(it));
         match lane {
-            Lane::Raft if voter.is_some_and(|id| self.is_voter(id, principal, address)) => {
-                Lane::Voters
-            }
+            Lane::Raft if voter.is_some_and(|id| self.is_voter(id, context)) => Lane::Voters,
             lane => lane,
         }
     }
 
     /// Whether a client that claims to be this voter has its address, or the permission of the cluster's nodes. If the
     /// configuration lists the controllers' users, it must be one of them.
-    fn is_voter(&self, id: NodeId, principal: &Principal, address: IpAddr) -> bool {
-        let is_listed = self.authorizer.as_ref().is_none_or(|it| it.may_be_controller(principal));
-        is_listed
+    fn is_voter(&self, id: NodeId, context: &RequestContext) -> bool {
+        let (principal, address) = context.charged_to();
+        self.authorizer.as_ref().is_none_or(|it| it.may_come_from_controller(context))
             && self.voters.borrow().get(&id).is_some_and(|addresses| {
                 addresses.contains(&address) || self.acts_for_cluster(principal, address)
             })
@@ -189,6 +197,12 @@ impl Members {
                 &Resource::Cluster,
             )
         })
+    }
+
+    /// Whether this user has that permission, and may be a controller.
+    pub fn may_vote(&self, principal: &Principal, address: IpAddr) -> bool {
+        self.may_replicate(principal, address)
+            && self.authorizer.as_ref().is_none_or(|it| it.may_be_controller(principal))
     }
 
     /// Whether a user has logged in, and has that permission by name.
@@ -363,15 +377,9 @@ mod tests {
     #[test]
     fn user_gets_no_lane_of_the_clusters_nodes() {
         let open = Members::fixed([(NodeId(2), [VOTER].into())].into());
-        let image = quorate_metadata::Image::empty();
-        let published = watch::channel(PublishedImage { image, offset: 0, has_caught_up: true }).1;
         let rules =
             AuthorizerConfig { super_users: vec![Principal::user("node")], ..Default::default() };
-        let secured = Members {
-            authorizer: Some(rules.clone()),
-            rights: Some((rules, published)),
-            ..open.clone()
-        };
+        let secured = open.clone().secured(rules);
         let listing = |user| {
             let mut members = secured.clone();
             members.authorizer.as_mut().unwrap().controllers = vec![Principal::user(user)];
@@ -394,6 +402,39 @@ mod tests {
                 "{user} at {address}"
             );
         }
+    }
+
+    #[test]
+    fn forwarded_request_waits_with_the_clients() {
+        let members = Members::fixed([(NodeId(2), [VOTER].into())].into());
+        let mut context = from(VOTER, "controller");
+        context.client_id = Some("quorate-2".into());
+        let describe = quorate_client::quorum_request().into();
+        assert_eq!(members.lane(&describe, &context, 100), Lane::Voters);
+        context.envelope_sender = Some(quorate_controller::EnvelopeSender {
+            principal: Principal::user("broker"),
+            address: ELSEWHERE,
+            node_id: None,
+            is_believed: true,
+        });
+        assert_eq!(members.lane(&describe, &context, 100), Lane::Clients);
+    }
+
+    #[test]
+    fn token_in_a_controllers_name_gets_nothing_of_the_voters() {
+        let controllers = vec![Principal::user("controller")];
+        let rules = AuthorizerConfig { controllers, ..Default::default() };
+        let open = Members::fixed([(NodeId(2), [VOTER].into())].into());
+        let members = Members { authorizer: Some(rules), ..open };
+        let share = |token_authenticated| {
+            let mut context = from(VOTER, "controller");
+            context.principal.token_authenticated = token_authenticated;
+            context.client_id = Some("quorate-2".into());
+            let fetch = fetch(NodeId(-1));
+            (members.reader(&fetch, &context).trust, members.lane(&fetch, &context, 100))
+        };
+        assert_eq!(share(false), (Trust::Quorum, Lane::Voters));
+        assert_eq!(share(true), (Trust::Known, Lane::Raft));
     }
 
     #[tokio::test]

@@ -2,7 +2,8 @@
 //!
 //! The scheduler is fair to connections, not to clients. If thousands are ready to run, each step of a fetch or a vote waits for a
 //! round over all. So a connection waits in a queue before each request. With TLS, it also waits before each read from its socket,
-//! because TLS can spend much time on bytes that contain no request.
+//! because TLS can spend much time on bytes that contain no request. One commit ends the wait of all fetches, so their responses take
+//! a turn too.
 
 use super::members::Members;
 use super::memory::{Holder, Trust};
@@ -37,7 +38,7 @@ impl Default for Rounds {
 }
 
 impl Rounds {
-    /// Where a connection waits. `principal` is set after the login. `None`: it does not wait, because it belongs to the cluster.
+    /// Where a connection waits. `principal` is set after the login. `None`: it does not wait, because it is a voter's.
     pub fn queue(
         self: &Arc<Rounds>,
         members: &Members,
@@ -45,16 +46,15 @@ impl Rounds {
         principal: Option<&Principal>,
         client_id: Option<&str>,
     ) -> Option<Queue> {
-        if principal.is_some_and(|it| members.acts_for_cluster(it, from)) {
-            return None;
-        }
         let Holder { trust, address } = members.holder(from, principal);
-        let may_replicate = || principal.is_some_and(|it| members.may_replicate(it, from));
+        let may_vote = || principal.is_some_and(|it| members.may_vote(it, from));
         let (client, trust) = match client_id.and_then(|it| members.claimed_voter(it)) {
-            Some(_) if trust == Trust::Quorum && may_replicate() => return None,
+            Some(_) if trust == Trust::Quorum && may_vote() => return None,
             // Behind NAT or a proxy, nothing else shows a voter. A false claim delays only such voters.
-            Some(id) if may_replicate() => {
-                (Client::Principal(format!("voter {id}")), Trust::Quorum)
+            Some(id) if may_vote() => (Client::Principal(format!("voter {id}")), Trust::Quorum),
+            // Brokers share a principal.
+            _ if principal.is_some_and(|it| members.acts_for_cluster(it, from)) => {
+                (Client::Address(address), trust)
             }
             _ => (Client::new(principal.unwrap_or(&Principal::anonymous()), address), trust),
         };
@@ -77,6 +77,14 @@ impl Queue {
         let queue = &self.rounds.levels[self.trust as usize];
         let _turn = queue.acquire().await;
         tokio::task::yield_now().await;
+    }
+}
+
+/// Waits in a connection's queue, if it has one.
+pub(super) async fn take_turn(queue: &Option<Queue>) {
+    if let Some(queue) = queue {
+        // Boxed, because each request would otherwise have room for it until its response.
+        Box::pin(queue.clone().take_turn()).await;
     }
 }
 
@@ -222,6 +230,27 @@ mod tests {
         let waits =
             |id| Arc::new(Rounds::default()).queue(&members, at, Some(&user), Some(id)).is_some();
         assert_eq!(["quorate-2", "admin"].map(waits), [false, true]);
+    }
+
+    #[test]
+    fn only_voters_take_no_turns() {
+        let [broker, controller] = ["broker", "controller"].map(Principal::user);
+        let token = Principal { token_authenticated: true, ..controller.clone() };
+        let rules = quorate_controller::AuthorizerConfig {
+            super_users: vec![broker.clone(), controller.clone()],
+            controllers: vec![controller.clone()],
+            ..Default::default()
+        };
+        let members = Members::fixed([(quorate_base::NodeId(2), [].into())].into()).secured(rules);
+        let at = IpAddr::from([10, 0, 0, 9]);
+        let turns = |user, id| {
+            let queue = Arc::new(Rounds::default()).queue(&members, at, Some(user), Some(id));
+            queue.map(|it| it.client)
+        };
+        assert_eq!(turns(&controller, "quorate-2"), None);
+        for (user, id) in [(&broker, "11"), (&broker, "quorate-2"), (&token, "quorate-2")] {
+            assert_eq!(turns(user, id), Some(Client::Address(at)), "{user} as {id}");
+        }
     }
 
     #[tokio::test]
