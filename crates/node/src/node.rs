@@ -4,7 +4,7 @@ use crate::config::{NodeConfig, Recovered};
 use crate::event::{Event, RequestId};
 use crate::forwarded_changes::ForwardedChanges;
 use crate::registration::Registration;
-use crate::tail::LogTail;
+use crate::tail::{Copies, LogTail};
 use quorate_base::{Epoch, NodeId, Now, Offset, OffsetAndEpoch, Time};
 use quorate_controller::{
     Action as ControllerAction, Controller, Effect, Event as ControllerEvent, Handler, OwnLogin,
@@ -388,10 +388,10 @@ impl Node {
 
     /// Executes the actions of raft and the controller until neither has any left.
     fn run_until_idle(&mut self, now: Now, out: &mut Vec<Action>) {
-        let begin = out.len();
+        let (begin, mut copies) = (out.len(), Copies::default());
         loop {
             while let Some(action) = self.from_raft.pop_front() {
-                self.on_raft_action(now, action, out);
+                self.on_raft_action(now, action, &mut copies, out);
             }
             if let Some(action) = self.from_controller.pop_front() {
                 self.on_controller_action(now, action, out);

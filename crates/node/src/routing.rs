@@ -2,6 +2,7 @@
 
 use crate::action::{Action, LogAppend, LogLevel, PeerAddress};
 use crate::node::{LeadershipState, Node};
+use crate::tail::Copies;
 use bytes::Bytes;
 use quorate_base::Now;
 use quorate_controller::{Action as ControllerAction, Event as ControllerEvent};
@@ -9,7 +10,13 @@ use quorate_protocol::AnyResponse;
 use quorate_raft::{Action as RaftAction, Event as RaftEvent};
 
 impl Node {
-    pub(crate) fn on_raft_action(&mut self, now: Now, action: RaftAction, out: &mut Vec<Action>) {
+    pub(crate) fn on_raft_action(
+        &mut self,
+        now: Now,
+        action: RaftAction,
+        copies: &mut Copies,
+        out: &mut Vec<Action>,
+    ) {
         match action {
             RaftAction::PersistElectionState(state) => {
                 out.push(Action::PersistElectionState(state))
@@ -40,20 +47,22 @@ impl Node {
             RaftAction::Respond { token, response } => {
                 out.push(Action::Respond { token: token.0, response })
             }
-            RaftAction::RespondFetch { token, mut response, read } => match self.tail.read(read) {
-                Some(bytes) => {
-                    set_records(&mut response, bytes);
-                    let response = AnyResponse::Fetch(response);
-                    out.push(Action::Respond { token: token.0, response });
+            RaftAction::RespondFetch { token, mut response, read } => {
+                match self.tail.read(read, copies) {
+                    Some(bytes) => {
+                        set_records(&mut response, bytes);
+                        let response = AnyResponse::Fetch(response);
+                        out.push(Action::Respond { token: token.0, response });
+                    }
+                    None => out.push(Action::RespondFetchFromLog {
+                        token: token.0,
+                        response,
+                        from: read.from,
+                        end: read.end,
+                        max_bytes: read.max_bytes,
+                    }),
                 }
-                None => out.push(Action::RespondFetchFromLog {
-                    token: token.0,
-                    response,
-                    from: read.from,
-                    end: read.end,
-                    max_bytes: read.max_bytes,
-                }),
-            },
+            }
             RaftAction::RespondSnapshotChunk { token, response, read } => {
                 out.push(Action::RespondSnapshotChunk {
                     token: token.0,

@@ -3,7 +3,7 @@
 
 use crate::action::LogAppend;
 use bytes::{Bytes, BytesMut};
-use quorate_base::Offset;
+use quorate_base::{Epoch, Offset};
 use quorate_raft::LogRead;
 use std::collections::VecDeque;
 
@@ -12,6 +12,18 @@ use std::collections::VecDeque;
 const COPY_MAX: usize = 256 * 1024;
 /// The same for a voter. It syncs each response before its next fetch, so this limits how fast the quorum commits.
 const VOTER_COPY_MAX: usize = 1024 * 1024;
+/// The most that one step of the node copies for other clients than voters. One commit can answer thousands of fetches, and the
+/// server's budget sees their responses only afterwards.
+const STEP_COPY_MAX: usize = 16 * COPY_MAX;
+
+/// The copies of one step of the node.
+#[derive(Default)]
+pub struct Copies {
+    /// The sum of their sizes.
+    bytes: usize,
+    /// The last one, with its first offset, and the end and the epoch of its last batch. Most fetches need the same.
+    last: Option<((Offset, Offset, Epoch), Bytes)>,
+}
 
 /// A contiguous run of batches that ends where the log ends.
 #[derive(Debug)]
@@ -88,23 +100,33 @@ impl LogTail {
 
     /// Whole batches from the one that contains `from`, before `end`, of about `max_bytes` but at least one. `None` if
     /// the tail starts after `from`.
-    pub fn read(&self, read: LogRead) -> Option<Bytes> {
+    pub fn read(&self, read: LogRead, copies: &mut Copies) -> Option<Bytes> {
         let LogRead { from, end, max_bytes, is_for_voter } = read;
-        let mut chosen = self.from(from)?.take_while(|batch| batch.end_offset <= end).peekable();
-        let first = chosen.next()?;
+        let batches = || Some(self.from(from)?.take_while(|batch| batch.end_offset <= end));
+        let first = batches()?.next()?;
         let copy_max = if is_for_voter { VOTER_COPY_MAX } else { COPY_MAX };
         let max_bytes = copy_max.min(max_bytes as usize);
-        if chosen.peek().is_none_or(|next| first.bytes.len() + next.bytes.len() > max_bytes) {
-            return Some(first.bytes.clone());
-        }
-        let mut out = BytesMut::from(&first.bytes[..]);
-        for batch in chosen {
-            if out.len() + batch.bytes.len() > max_bytes {
+        let (mut last, mut size) = (first, first.bytes.len());
+        for next in batches()?.skip(1) {
+            if size + next.bytes.len() > max_bytes {
                 break;
             }
-            out.extend_from_slice(&batch.bytes);
+            (last, size) = (next, size + next.bytes.len());
         }
-        Some(out.freeze())
+        let range = (first.base_offset, last.end_offset, last.epoch);
+        if let Some((_, copy)) = copies.last.as_ref().filter(|it| it.0 == range) {
+            return Some(copy.clone());
+        }
+        let has_room = is_for_voter || copies.bytes + size <= STEP_COPY_MAX;
+        if last.end_offset == first.end_offset || !has_room {
+            return Some(first.bytes.clone());
+        }
+        let mut copy = BytesMut::with_capacity(size);
+        for batch in batches()?.take_while(|it| it.end_offset <= last.end_offset) {
+            copy.extend_from_slice(&batch.bytes);
+        }
+        copies.bytes += size;
+        Some(copies.last.insert((range, copy.freeze())).1.clone())
     }
 
     /// The batches from the one that contains `from`; `None` if the tail starts after `from`.
@@ -120,6 +142,7 @@ impl LogTail {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::collections::BTreeMap;
 
     fn batch(base_offset: Offset, end_offset: Offset, bytes: &'static [u8]) -> LogAppend {
         LogAppend {
@@ -146,12 +169,24 @@ mod tests {
     #[test]
     fn reads_whole_batches_and_at_least_one() {
         let tail = tail();
-        assert_eq!(tail.read(part(10, 16, 100)).as_deref(), Some(&b"aabbbc"[..]));
-        assert_eq!(tail.read(part(11, 16, 5)).as_deref(), Some(&b"aabbb"[..]));
-        assert_eq!(tail.read(part(13, 16, 1)).as_deref(), Some(&b"bbb"[..]));
-        assert_eq!(tail.read(part(10, 15, 100)).as_deref(), Some(&b"aabbb"[..]));
-        assert_eq!(tail.read(part(9, 16, 100)), None);
-        assert_eq!(tail.read(part(16, 16, 100)), None);
+        assert_eq!(
+            tail.read(part(10, 16, 100), &mut Copies::default()).as_deref(),
+            Some(&b"aabbbc"[..])
+        );
+        assert_eq!(
+            tail.read(part(11, 16, 5), &mut Copies::default()).as_deref(),
+            Some(&b"aabbb"[..])
+        );
+        assert_eq!(
+            tail.read(part(13, 16, 1), &mut Copies::default()).as_deref(),
+            Some(&b"bbb"[..])
+        );
+        assert_eq!(
+            tail.read(part(10, 15, 100), &mut Copies::default()).as_deref(),
+            Some(&b"aabbb"[..])
+        );
+        assert_eq!(tail.read(part(9, 16, 100), &mut Copies::default()), None);
+        assert_eq!(tail.read(part(16, 16, 100), &mut Copies::default()), None);
     }
 
     #[test]
@@ -159,7 +194,26 @@ mod tests {
         let (mut tail, bytes) = (tail(), Bytes::from(vec![0; COPY_MAX]));
         tail.push(LogAppend { bytes: bytes.clone(), ..batch(16, 17, b"") }, 0);
         tail.push(batch(17, 18, b"d"), 0);
-        assert_eq!(tail.read(part(16, 18, 8 << 20)).map(|it| it.as_ptr()), Some(bytes.as_ptr()));
+        assert_eq!(
+            tail.read(part(16, 18, 8 << 20), &mut Copies::default()).map(|it| it.as_ptr()),
+            Some(bytes.as_ptr())
+        );
+    }
+
+    #[test]
+    fn one_step_copies_little_for_any_number_of_fetches() {
+        let mut tail = LogTail::new(0, usize::MAX);
+        (0..256).for_each(|offset| tail.push(batch(offset, offset + 1, &[0; 1024]), 0));
+        let in_one_step = |max_bytes: fn(u32) -> u32| {
+            let mut copies = Copies::default();
+            let read = |number| tail.read(part(0, 256, max_bytes(number)), &mut copies).unwrap();
+            let responses = Vec::from_iter((0..1000).map(read));
+            let buffers = BTreeMap::from_iter(responses.iter().map(|it| (it.as_ptr(), it.len())));
+            (buffers.values().sum::<usize>(), responses[999].len())
+        };
+        assert_eq!(in_one_step(|_| u32::MAX), (COPY_MAX, COPY_MAX));
+        let (held, last) = in_one_step(|number| 1024 * (100 + number % 150));
+        assert!(held <= STEP_COPY_MAX + 1024 && last == 1024, "{held} {last}");
     }
 
     #[test]
