@@ -33,6 +33,9 @@ pub fn listed_bytes(response: &AnyResponse) -> usize {
         AnyResponse::ListPartitionReassignments(it) => {
             it.topics.iter().map(|it| 1 + it.partitions.len()).sum()
         }
+        AnyResponse::AlterPartitionReassignments(it) => {
+            it.responses.iter().map(|it| 1 + it.partitions.len()).sum()
+        }
         AnyResponse::DeleteAcls(it) => {
             it.filter_results.iter().map(|it| 1 + it.matching_acls.len()).sum()
         }

@@ -5,8 +5,9 @@ use crate::node::{ClientUnderTest, Cluster};
 use crate::samples::{self, Sample};
 use bytes::Bytes;
 use quorate_base::Prng;
-use quorate_protocol::ControllerRequest;
+use quorate_controller::listed_bytes;
 use quorate_protocol::header::RequestFrame;
+use quorate_protocol::{ApiKey, ControllerRequest};
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
@@ -97,6 +98,58 @@ pub fn with_control_characters() -> Vec<ControllerRequest> {
         let frames =
             (PLACES_FROM..frame.len()).flat_map(|at| with_long_text(frame, at, LENGTHS[0], 1));
         all.extend(frames.filter_map::<ControllerRequest, _>(decode));
+    }
+    all
+}
+
+/// The sizes of a request and its response, in bytes.
+#[derive(Debug)]
+pub struct Sizes {
+    /// The kind of request.
+    pub api: ApiKey,
+    /// The encoded request.
+    pub request: usize,
+    /// The encoded response.
+    pub response: usize,
+    /// What the server counts for the response before it is encoded.
+    pub listed: usize,
+}
+
+/// Sends each list of each request with about `count` elements, as a client with all permissions.
+pub fn responses_to_long_lists(count: usize) -> Vec<Sizes> {
+    let send = |mut frame: Vec<u8>| {
+        frame[6] = ClientUnderTest::Broker as u8;
+        let (version, request) = (i16::from_be_bytes([frame[2], frame[3]]), frame.len());
+        let answer = Cluster::start(true).response_to(frame.into())?;
+        let response = answer.encode(version).expect("can be written").len();
+        Some(Sizes { api: answer.api_key(), request, response, listed: listed_bytes(&answer) })
+    };
+    with_long_lists(count).into_iter().filter_map(send).collect()
+}
+
+/// Each request once for each of its lists, whose elements are repeated until it has about `count` more of them.
+fn with_long_lists(count: usize) -> Vec<Vec<u8>> {
+    let elements = |frame: &[u8]| {
+        let request = RequestFrame::decode(Bytes::copy_from_slice(frame)).ok()?.decode_body();
+        let (outer, inner) = ControllerRequest::try_from(request.ok()?).ok()?.list_sizes();
+        Some(outer + inner)
+    };
+    let mut all = Vec::new();
+    for Sample { frame, .. } in samples::all().iter().filter(|it| it.is_newest) {
+        let Some(before) = elements(frame) else { continue };
+        // A short list starts with its length plus one.
+        for at in (PLACES_FROM..frame.len()).filter(|at| (2..10).contains(&frame[*at])) {
+            let repeated = |end: usize, times: usize| {
+                let length = varint(usize::from(frame[at] - 1) * times + 1);
+                [&frame[..at], &length, &frame[at + 1..end].repeat(times), &frame[end..]].concat()
+            };
+            let lengthened = |end: usize| {
+                let added = elements(&repeated(end, 2))?.checked_sub(before)?;
+                let long = repeated(end, count.checked_div(added)?);
+                elements(&long).map(|_| long)
+            };
+            all.extend((at + 2..=frame.len()).find_map(lengthened));
+        }
     }
     all
 }

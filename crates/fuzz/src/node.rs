@@ -127,12 +127,17 @@ impl Cluster {
     /// Processes a frame without its length. The lowest byte of the correlation id is the time that passes before it,
     /// in tenths of a second. Returns true if there was a response without an error.
     pub fn request(&mut self, frame: Bytes) -> bool {
+        self.response_to(frame).is_some_and(|it| it.error_codes().iter().all(|code| *code == 0))
+    }
+
+    /// Like [`Cluster::request`]. `None` if the frame is invalid, or the request waits for something.
+    pub fn response_to(&mut self, frame: Bytes) -> Option<AnyResponse> {
         self.token += 1;
         let answer = request(&mut self.driver, self.token, frame);
         assert_eq!(self.driver.fatal, None, "a request ends the process");
         let bug = self.driver.errors.iter().find(|it| it.contains("UNKNOWN_SERVER_ERROR"));
         assert_eq!(bug, None, "a request fails through no fault of its own");
-        answer.is_some_and(|it| it.error_codes().iter().all(|code| *code == 0))
+        answer
     }
 
     /// True if a request has registered a broker under a changed id. If it was the id of the sample, the broker is removed.

@@ -3,7 +3,9 @@
 //! `QUORATE_FUZZ_SECONDS=600 cargo test -p quorate-fuzz --test boundaries` continues for that long and changes several
 //! positions at once. `QUORATE_FUZZ_SEED` selects other changes.
 
-use quorate_fuzz::boundaries::{Searched, search, search_at_random, with_control_characters};
+use quorate_fuzz::boundaries::{
+    Searched, responses_to_long_lists, search, search_at_random, with_control_characters,
+};
 use quorate_server::audit::request_summary::{TEXT_BYTES_MAX, asked};
 use std::time::Duration;
 
@@ -48,4 +50,13 @@ fn no_text_escapes_the_limit_of_the_audit() {
         let summary = asked(&request).what().to_string();
         assert!(summary.len() < TEXT_BYTES_MAX + 4096, "{summary:.200}");
     }
+}
+
+/// The server's budgets count the request, and `listed_bytes` of the response. Nothing else limits what many requests take together.
+#[test]
+fn no_long_list_makes_a_response_escape_the_budgets() {
+    let mut all = responses_to_long_lists(90_000);
+    assert!(all.len() > 50, "{}", all.len());
+    all.retain(|it| it.response > 4 * it.request + 2 * it.listed + (1 << 18));
+    assert!(all.is_empty(), "{all:?}");
 }

@@ -12,6 +12,9 @@ use quorate_protocol::messages::describe_quorum_response::{
 use quorate_protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse};
 use quorate_protocol::{AnyResponse, ErrorCode, UnknownTags};
 
+/// The most topics and partitions that get an error each. Tools name one partition, and a result is much larger than its name.
+const NAMED_MAX: usize = 100;
+
 impl Raft {
     pub(crate) fn handle_describe(
         &mut self,
@@ -28,7 +31,12 @@ impl Raft {
             }
             _ => false,
         };
+        let named = request.topics.iter().map(|it| 1 + it.partitions.len()).sum::<usize>();
         let response = match &self.role {
+            _ if named > NAMED_MAX => DescribeQuorumResponse {
+                error_code: ErrorCode::InvalidRequest.code(),
+                ..Default::default()
+            },
             _ if !is_ours => refuse_partitions(request, ErrorCode::UnknownTopicOrPartition, None),
             RoleState::Leader(state) => {
                 let tags = self.requested_tags(request);
