@@ -168,7 +168,9 @@ fn not_known(given: &Property) -> Option<String> {
     }
     let like = KNOWN.lines().map(|known| (strsim::jaro_winkler(known, key), known));
     let best = like.max_by(|(one, _), (other, _)| one.total_cmp(other));
-    let hint = match best.filter(|(likeness, _)| *likeness >= LIKENESS) {
+    let meant = best.filter(|(likeness, _)| *likeness >= LIKENESS);
+    let key = given.shown_key(meant.is_some());
+    let hint = match meant {
         Some((_, known)) => format!("did you mean {known}?"),
         None => "take it out".to_owned(),
     };
@@ -233,7 +235,11 @@ mod tests {
                 "client.properties:2: ssl.trustore.location is not a setting of Kafka's clients: did you \
                  mean ssl.truststore.location?",
             ),
-            ("pasword=hunter2", "client.properties:1: pasword is not a setting"),
+            ("my.pasword=hunter2", "client.properties:1: my.pasword is not a setting"),
+            (
+                "client.id=BEGIN\nMIGHhunter2+w==",
+                "client.properties:2: a line that may be part of a",
+            ),
             ("security.protocol=TLS", "security.protocol=TLS: expected PLAINTEXT, SSL"),
             ("security.protocol=SSL", "client.properties: ssl.truststore.location: missing"),
             ("security.protocol=SASL_PLAINTEXT", "sasl.mechanism: GSSAPI needs useKeyTab=true"),

@@ -37,6 +37,20 @@ pub struct Property {
     pub source: Source,
 }
 
+impl Property {
+    /// The name of an unknown setting, for a message. If a backslash is missing in a value of several lines, such as a private key,
+    /// the next line is read as a name. So it is hidden, unless it has the form of a name, or `resembles_known` one.
+    pub fn shown_key(&self, resembles_known: bool) -> &str {
+        const WORD_MAX: usize = 32;
+        let is_word = |it: &str| {
+            it.len() <= WORD_MAX
+                && it.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))
+        };
+        let is_name = self.key.contains('.') && self.key.split('.').all(is_word);
+        if is_name || resembles_known { &self.key } else { "a line that may be part of a secret" }
+    }
+}
+
 /// Why a properties file cannot be read.
 #[derive(Debug, Error)]
 pub enum PropertiesError {

@@ -11,7 +11,7 @@ use crate::node::{
     parse_listeners, read_authorizer, read_dirs, read_listeners, read_node_id, read_quorum,
     read_voters, reject_unsupported_settings,
 };
-use crate::properties::{Properties, PropertiesError};
+use crate::properties::{Properties, PropertiesError, Property};
 use crate::security::{SecurityConfig, read_listener_with, read_security};
 use crate::topic_policy::{TopicPolicy, read_topic_policy};
 use crate::values::{Problem, Values};
@@ -546,21 +546,10 @@ fn read_dialects(v: &mut Values<'_>) -> Vec<Dialect> {
 fn unknown_names(properties: &Properties) -> Vec<String> {
     let unknown =
         properties.iter().filter(|p| table::find(&p.key).is_none() && !table::is_ignored(&p.key));
-    let hint =
-        |key| table::meant(key).map(|it| format!("; did you mean {it}?")).unwrap_or_default();
-    unknown.map(|p| format!("{} ({}{})", shown_name(&p.key), p.source, hint(&p.key))).collect()
-}
-
-/// If a backslash is missing in a value of several lines, such as a private key, the next line is read as a name.
-fn shown_name(name: &str) -> &str {
-    const WORD_MAX: usize = 32;
-    let is_word = |it: &str| {
-        it.len() <= WORD_MAX && it.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))
+    let describe = |p: &Property| {
+        let meant = table::meant(&p.key);
+        let hint = meant.map(|it| format!("; did you mean {it}?")).unwrap_or_default();
+        format!("{} ({}{hint})", p.shown_key(meant.is_some()), p.source)
     };
-    let is_name = name.contains('.') && name.split('.').all(is_word);
-    if is_name || table::meant(name).is_some() {
-        name
-    } else {
-        "a line that may be part of a secret"
-    }
+    unknown.map(describe).collect()
 }

@@ -159,6 +159,9 @@ impl Request {
         if follow && addresses.is_empty() {
             return Err("--follow needs HOST:PORT of a controller".to_owned());
         }
+        if follow && parsed.has("until") {
+            return Err("--follow does not end at --until. Give only one of them".to_owned());
+        }
         let extra: Vec<PathBuf> = parsed.values("audit").map(PathBuf::from).collect();
         if let Some(missing) = extra.iter().find(|it| !it.exists()) {
             return Err(format!("--audit: {} is not there", missing.display()));
