@@ -9,6 +9,7 @@ mod broker_epochs;
 mod copied_voter;
 mod endpoints;
 mod fast_failover;
+mod found_by_seeds;
 mod hostile_requests;
 mod identity;
 mod kip_595;

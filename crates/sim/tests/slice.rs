@@ -67,25 +67,6 @@ fn empty_log_does_not_know_two_quorums_as_its_own() {
     assert_passes_with_mistakes(142_533);
 }
 
-/// A voter truncates its whole log, and restarts after a mistake has raised the epoch.
-#[test]
-fn emptied_log_does_not_invent_a_recovery() {
-    assert_passes_with_mistakes(155_944);
-}
-
-/// While a follower is frozen, its leader gets a new disk, and leads a quorum of its own in the same epoch.
-#[test]
-fn frozen_follower_compares_logs_again() {
-    let options = Options { keeps_voter_empty: false, ..Options::draw(166_451).mistaken(None) };
-    assert_eq!(run(&options, false).failure.map(|it| it.report), None);
-}
-
-/// A forged request gets a vote for a voter that is behind. That voter then asks for it in the same epoch.
-#[test]
-fn repeated_vote_needs_a_complete_log() {
-    assert_passes_with_mistakes(175_437);
-}
-
 /// A new voter is killed right after it was added. Then the first voter leads alone from an old disk.
 #[test]
 fn new_voter_does_not_take_an_old_copy_for_its_quorum() {
@@ -98,17 +79,6 @@ fn new_voter_does_not_take_an_old_copy_for_its_quorum() {
 #[test]
 fn empty_founder_joins_no_other_quorum() {
     assert_passes_with_mistakes(342_594);
-}
-
-#[test]
-fn empty_founder_elects_no_backup() {
-    assert_passes_with_mistakes(345_846);
-}
-
-/// A voter has lost all files. Its vote files are deleted again before it has synced the first fetched records.
-#[test]
-fn first_fetched_records_are_no_complete_log() {
-    assert_passes_with_mistakes(351_200);
 }
 
 /// One of five voters refuses a mistaken restore. The other three elect a leader after that was removed.

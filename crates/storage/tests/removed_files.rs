@@ -393,6 +393,22 @@ fn log_without_vote_and_mark_has_to_catch_up() {
     }
 }
 
+/// A voter has lost all files. Its vote files are deleted again before its mark knows of the first fetched records.
+#[test]
+fn first_fetched_records_are_no_complete_log() {
+    for has_vote in [true, false] {
+        let temp = tempfile::tempdir().expect("a directory");
+        let node = with_three_batches(temp.path());
+        if has_vote {
+            node.votes
+                .save(&node.election, quorate_storage::QuorumStateVersion::V0)
+                .expect("saved");
+        }
+        drop(node);
+        assert_eq!(open(temp.path()).election.recovering, !has_vote);
+    }
+}
+
 #[test]
 fn failed_deletion_leaves_no_gap() {
     let home = tempfile::tempdir().expect("created");
