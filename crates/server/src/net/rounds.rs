@@ -52,9 +52,9 @@ impl Rounds {
             Some(_) if trust == Trust::Quorum && may_vote() => return None,
             // Behind NAT or a proxy, nothing else shows a voter. A false claim delays only such voters.
             Some(id) if may_vote() => (Client::Principal(format!("voter {id}")), Trust::Quorum),
-            // Brokers share a principal.
+            // Brokers share a principal. A voter on the same machine must not wait behind one for its login.
             _ if principal.is_some_and(|it| members.acts_for_cluster(it, from)) => {
-                (Client::Address(address), trust)
+                (Client::Principal(format!("broker at {address}")), trust)
             }
             _ => (Client::new(principal.unwrap_or(&Principal::anonymous()), address), trust),
         };
@@ -249,7 +249,11 @@ mod tests {
         };
         assert_eq!(turns(&controller, "quorate-2"), None);
         for (user, id) in [(&broker, "11"), (&broker, "quorate-2"), (&token, "quorate-2")] {
-            assert_eq!(turns(user, id), Some(Client::Address(at)), "{user} as {id}");
+            assert_eq!(
+                turns(user, id),
+                Some(Client::Principal(format!("broker at {at}"))),
+                "{user} as {id}"
+            );
         }
     }
 
