@@ -22,6 +22,7 @@ mod reloading;
 pub mod sasl;
 pub mod stores;
 mod subjects;
+mod system_names;
 pub mod tls;
 
 pub use jwks::KeySet;

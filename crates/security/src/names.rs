@@ -3,12 +3,14 @@
 
 use crate::hang::Hang;
 use std::collections::hash_map::{Entry, HashMap};
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Condvar, LazyLock, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 use std::{fmt, io};
 use ureq::unversioned::resolver::{DefaultResolver, ResolvedSocketAddrs};
 use ureq::unversioned::transport::{DefaultConnector, NextTimeout};
+
+pub use crate::system_names::{ask_system, is_name_server_failure, system_hides_dns_outage};
 
 /// After this time without a response, the addresses of the last successful lookup are used.
 pub const PATIENCE: Duration = Duration::from_secs(1);
@@ -59,8 +61,6 @@ struct Known {
     addresses: Vec<IpAddr>,
     ended: Instant,
     was_slow: bool,
-    /// Whether a later lookup has found that the name no longer exists.
-    is_deleted: bool,
 }
 
 /// A lookup and its repetitions. The first result counts.
@@ -68,37 +68,6 @@ struct Running<O> {
     id: u64,
     outcome: O,
     tries: Hang,
-}
-
-/// Asks the operating system, without a timeout. The error is [`io::ErrorKind::NotFound`] if no outage of DNS can have caused it.
-pub fn ask_system(name: &str) -> io::Result<Vec<IpAddr>> {
-    match (name, 0).to_socket_addrs() {
-        Ok(found) => Ok(found.map(|it| it.ip()).collect()),
-        Err(error) if is_name_server_failure(&error) || system_hides_dns_outage() => Err(error),
-        Err(error) => Err(io::Error::new(io::ErrorKind::NotFound, error)),
-    }
-}
-
-/// Whether this machine calls each name unknown while DNS is down. Reads `/etc/nsswitch.conf`.
-pub fn system_hides_dns_outage() -> bool {
-    std::fs::read_to_string("/etc/nsswitch.conf").is_ok_and(|it| hides_dns_outage(&it))
-}
-
-/// A lookup reports the result of its last source, which may come after DNS.
-fn hides_dns_outage(nsswitch: &str) -> bool {
-    let hosts =
-        nsswitch.lines().filter_map(|it| it.split('#').next()?.trim().strip_prefix("hosts:"));
-    let mut later = hosts.flat_map(str::split_whitespace).skip_while(|it| *it != "dns").skip(1);
-    later.any(|it| !it.contains('='))
-}
-
-/// Whether a lookup has failed without saying that the name is unknown. The standard library reports `EAI_AGAIN` only as the
-/// text of glibc or musl.
-pub fn is_name_server_failure(error: &io::Error) -> bool {
-    let text = error.to_string();
-    ["the name server", "Temporary failure in name resolution", "information: Try again"]
-        .iter()
-        .any(|it| text.contains(it))
 }
 
 impl<O: Outcome> LookUps<O> {
@@ -119,11 +88,6 @@ impl<O: Outcome> LookUps<O> {
     /// The addresses of the last successful lookup.
     pub fn known(&self, host: &str) -> Option<Vec<IpAddr>> {
         self.state().known.get(host).map(|it| it.addresses.clone())
-    }
-
-    /// The same, unless the name was deleted since. Its address may then belong to somebody who must not get a secret.
-    pub fn known_unless_deleted(&self, host: &str) -> Option<Vec<IpAddr>> {
-        self.state().known.get(host).filter(|it| !it.is_deleted).map(|it| it.addresses.clone())
     }
 
     fn recent(&self, host: &str, now: Instant) -> Option<Vec<IpAddr>> {
@@ -186,10 +150,7 @@ impl<O: Outcome> LookUps<O> {
             && (state.known.len() < KNOWN_MAX || state.known.contains_key(&name))
         {
             let (ended, was_slow) = (Instant::now(), began.elapsed() > PATIENCE);
-            let addresses = addresses.clone();
-            state.known.insert(name, Known { addresses, ended, was_slow, is_deleted: false });
-        } else if let (Err(error), Some(known)) = (&found, state.known.get_mut(&name)) {
-            known.is_deleted |= error.kind() == io::ErrorKind::NotFound;
+            state.known.insert(name, Known { addresses: addresses.clone(), ended, was_slow });
         }
         running.outcome.publish(found.map_err(|error| (error.kind(), error.to_string())));
         self.ended.notify_all();
@@ -210,8 +171,6 @@ pub enum Fallback {
     None,
     /// The addresses of the last successful lookup, if there was one.
     LastKnown,
-    /// The same, unless the name was deleted since. For callers that send a secret without TLS.
-    UnlessDeleted,
     /// The same almost at once, but only if that lookup has just ended. For callers whose timeouts are shorter than a slow lookup.
     Recent,
 }
@@ -245,7 +204,6 @@ impl BlockingResolver {
         let (known, patience) = match fallback {
             Fallback::None => (None, timeout),
             Fallback::LastKnown => (self.0.known(host), PATIENCE),
-            Fallback::UnlessDeleted => (self.0.known_unless_deleted(host), PATIENCE),
             Fallback::Recent => (self.0.recent(host, Instant::now()), RECENT_PATIENCE),
         };
         let found = match known {
@@ -253,9 +211,6 @@ impl BlockingResolver {
                 // The address of a deleted pod may belong to another one now.
                 Err(error) if fallback == Fallback::Recent && !is_name_server_failure(&error) => {
                     return Err(error);
-                }
-                Err(error) if fallback == Fallback::UnlessDeleted => {
-                    self.0.known_unless_deleted(host).ok_or(error)?
                 }
                 fresh => fresh.unwrap_or(known),
             },
@@ -269,7 +224,6 @@ impl BlockingResolver {
 
     /// An HTTP client that uses this resolver. The library's own one abandons a thread for each lookup that hangs.
     /// It begins with a later address for each of the caller's `failures`: the library tries another one only if it cannot connect.
-    /// Without TLS, it never calls the former address of a deleted name.
     pub fn http_agent(
         &self,
         config: ureq::config::Config,
@@ -341,11 +295,7 @@ impl ureq::unversioned::resolver::Resolver for HttpResolver {
     ) -> Result<ResolvedSocketAddrs, ureq::Error> {
         let address = address_in(uri).ok_or(ureq::Error::HostNotFound)?;
         let mut all = self.empty();
-        let fallback = match self.fallback {
-            Fallback::LastKnown if uri.scheme_str() != Some("https") => Fallback::UnlessDeleted,
-            other => other,
-        };
-        let mut addresses = self.names.addresses(&address, *timeout.after, fallback)?;
+        let mut addresses = self.names.addresses(&address, *timeout.after, self.fallback)?;
         let first = self.failures % addresses.len();
         addresses.rotate_left(first);
         for found in addresses {
@@ -462,50 +412,22 @@ pub(crate) mod tests {
         assert_eq!(names.0.slow_result("a", Instant::now() + SLOW_RESULT_AGE), None);
     }
 
-    fn first_address(resolver: HttpResolver, url: &str) -> Option<IpAddr> {
-        use ureq::unversioned::resolver::Resolver;
-        let timeout = NextTimeout {
-            after: LONG.into(),
-            reason: ureq::Timeout::Resolve,
-            per_read: None,
-            per_write: None,
-        };
-        Some(resolver.resolve(&url.parse().unwrap(), &Default::default(), timeout).ok()?[0].ip())
-    }
-
-    #[test]
-    fn former_address_of_a_deleted_issuer_is_called_only_with_tls() {
-        let asked = AtomicUsize::new(0);
-        let names = BlockingResolver(LookUps::new(1, move |_| match asked.fetch_add(1, SeqCst) {
-            0 => Ok(vec![HOME]),
-            2 => Err(io::ErrorKind::NotFound.into()),
-            _ => Err(io::ErrorKind::TimedOut.into()),
-        }));
-        let is_called = |scheme| {
-            let resolver =
-                HttpResolver { names: names.clone(), fallback: Fallback::LastKnown, failures: 0 };
-            first_address(resolver, &format!("{scheme}://issuer.test/")).is_some()
-        };
-        let called = ["http", "http", "http", "http", "https"].map(is_called);
-        assert_eq!(called, [true, true, false, false, true]);
-    }
-
-    #[test]
-    fn source_after_dns_hides_its_outage() {
-        assert!(hides_dns_outage("passwd: files\nhosts:  files dns myhostname\n"));
-        assert!(!hides_dns_outage(
-            "hosts: files myhostname dns [NOTFOUND=return] # last\nrpc: files\n"
-        ));
-    }
-
     #[test]
     fn failed_http_request_is_repeated_at_the_next_address() {
+        use ureq::unversioned::resolver::Resolver;
         let other = IpAddr::from([127, 0, 0, 2]);
         let names = BlockingResolver(LookUps::new(1, move |_| Ok(vec![HOME, other])));
         let first = |failures| {
             let resolver =
                 HttpResolver { names: names.clone(), fallback: Fallback::None, failures };
-            first_address(resolver, "http://issuer.test/").unwrap()
+            let timeout = NextTimeout {
+                after: LONG.into(),
+                reason: ureq::Timeout::Resolve,
+                per_read: None,
+                per_write: None,
+            };
+            let uri = "http://issuer.test/".parse().unwrap();
+            resolver.resolve(&uri, &Default::default(), timeout).unwrap()[0].ip()
         };
         assert_eq!([0, 1, 2].map(first), [HOME, other, HOME]);
     }

@@ -55,12 +55,6 @@ impl ClientSecurity {
         self.sasl.as_ref().map(|it| it.mechanism)
     }
 
-    /// Whether any process at a host's address would get a password or a token, or the means to guess one.
-    pub fn trusts_addresses(&self) -> bool {
-        let checks_host = self.tls.as_ref().is_some_and(|it| it.settings().verifies_names);
-        !checks_host && self.mechanism().is_some_and(|it| it != Mechanism::Gssapi)
-    }
-
     /// Starts to fetch the Kerberos ticket for a host, so that it is there when a login needs it.
     pub fn prepare_login(&self, host: &str) {
         if let Some(tickets) = &self.tickets {

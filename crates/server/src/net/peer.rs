@@ -170,7 +170,6 @@ impl Peers {
         let shared = Shared {
             runtime,
             core,
-            names: Resolver::new(LOOK_UPS_MAX).for_logins(&security),
             options: Options {
                 client_id,
                 connect_timeout,
@@ -181,6 +180,7 @@ impl Peers {
             free: Mutex::default(),
             calls: Calls::default(),
             telemetry,
+            names: Resolver::new(LOOK_UPS_MAX),
             order: AddressOrder::default(),
             last_read: Default::default(),
             failed_logins: Failing::default(),

@@ -2,7 +2,6 @@
 
 use quorate_ops::names::printable;
 use quorate_security::names::{Found, LookUps, Outcome, PATIENCE, ask_system};
-use quorate_security::outgoing::ClientSecurity;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -17,7 +16,6 @@ const WARN_AGAIN: Duration = Duration::from_secs(30);
 pub struct Resolver {
     shared: Arc<LookUps<Watched>>,
     patience: Duration,
-    forgets_deleted: bool,
     warned_at: Arc<Mutex<Option<Instant>>>,
 }
 
@@ -44,7 +42,6 @@ impl Resolver {
         Resolver {
             shared: LookUps::new(running_max, look_up),
             patience: PATIENCE,
-            forgets_deleted: false,
             warned_at: Arc::default(),
         }
     }
@@ -52,11 +49,6 @@ impl Resolver {
     /// For callers that give up after `timeout`, and still need time to connect to a known address.
     pub fn within(self, timeout: Duration) -> Resolver {
         Resolver { patience: self.patience.min(timeout / 4), ..self }
-    }
-
-    /// For callers that log in with these settings. If a stranger could get their secret, a deleted name has no addresses any more.
-    pub fn for_logins(self, security: &ClientSecurity) -> Resolver {
-        Resolver { forgets_deleted: security.trusts_addresses(), ..self }
     }
 
     /// The addresses of a host, to connect to it. If the lookup hangs or fails, returns those of the last successful
@@ -105,18 +97,13 @@ impl Resolver {
     }
 
     fn known(&self, host: &str) -> Option<Vec<IpAddr>> {
-        match self.forgets_deleted {
-            true => self.shared.known_unless_deleted(host),
-            false => self.shared.known(host),
-        }
+        self.shared.known(host)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_security::outgoing::OutgoingSettings;
-    use quorate_security::settings::Protocol;
     use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 
     const HOME: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
@@ -178,33 +165,6 @@ mod tests {
         for _ in 0..2 {
             assert_eq!(resolver.addresses("two", 1).await.unwrap(), [SocketAddr::new(HOME, 1)]);
         }
-    }
-
-    #[tokio::test]
-    async fn password_does_not_go_to_the_former_address_of_a_deleted_name() {
-        let reached = async |protocol| {
-            let get = |key: &str| match key {
-                "sasl.mechanism" => Some("PLAIN".to_owned()),
-                "sasl.jaas.config" => Some("M required username=\"a\" password=\"b\";".to_owned()),
-                _ => None,
-            };
-            let settings =
-                OutgoingSettings::read(protocol, "sasl.mechanism", &get, &mut Vec::new());
-            let asked = AtomicUsize::new(0);
-            let resolver = Resolver::with(3, move |_| match asked.fetch_add(1, SeqCst) {
-                0 | 4 => Ok(vec![HOME]),
-                2 => Err(io::ErrorKind::NotFound.into()),
-                _ => Err(io::Error::other("Temporary failure in name resolution")),
-            });
-            let resolver = resolver.for_logins(&ClientSecurity::load(&settings).unwrap());
-            let mut reached = [false; 6];
-            for it in &mut reached {
-                *it = resolver.addresses("two", 1).await.is_ok();
-            }
-            reached
-        };
-        assert_eq!(reached(Protocol::SaslPlaintext).await, [true, true, false, false, true, true]);
-        assert_eq!(reached(Protocol::Plaintext).await, [true; 6]);
     }
 
     #[tokio::test]

@@ -1,0 +1,124 @@
+//! Asks the operating system for a host's addresses, and tells a deleted name from an outage of DNS. The C library often reports both
+//! with the same error.
+
+use crate::names::PATIENCE;
+use std::fs::read_to_string;
+use std::io;
+use std::net::{IpAddr, ToSocketAddrs};
+use std::time::{Duration, Instant};
+
+/// Asks the operating system, without a timeout. If an outage may have caused the error, [`is_name_server_failure`] usually says so.
+pub fn ask_system(name: &str) -> io::Result<Vec<IpAddr>> {
+    let ask = |name: &str| Ok((name, 0).to_socket_addrs()?.map(|it| it.ip()).collect());
+    let began = Instant::now();
+    ask(name).map_err(|error| match is_name_server_failure(&error) {
+        true => error,
+        false => hidden_outage(name, began.elapsed(), &system_search_list(), ask).unwrap_or(error),
+    })
+}
+
+/// The outage that may be the reason why a lookup has called a name unknown, after it `took` this long.
+fn hidden_outage(
+    name: &str,
+    took: Duration,
+    search_list: &[String],
+    ask: impl Fn(&str) -> io::Result<Vec<IpAddr>>,
+) -> Option<io::Error> {
+    // After a timeout, the library asks the next server. That may be a public one, which knows no internal names.
+    if took >= PATIENCE {
+        return Some(io::Error::other(
+            "the name server is silent, and the name is unknown elsewhere",
+        ));
+    }
+    // If the servers of one domain refuse, glibc asks for the bare name. A name with a final dot gets the real error.
+    let is_down = |domain: &&String| {
+        let error = ask(&format!("{name}.{domain}.")).err();
+        // If the name exists now, the outage has just ended.
+        error.is_none_or(|it| is_name_server_failure(&it))
+    };
+    let domain = search_list.iter().filter(|_| !name.ends_with('.')).find(is_down)?;
+    Some(io::Error::other(format!("the name server for {domain} has given no answer")))
+}
+
+fn system_search_list() -> Vec<String> {
+    let read = |path| read_to_string(path).unwrap_or_default();
+    let variable = std::env::var("LOCALDOMAIN").ok();
+    search_list(variable.as_deref(), &read("/etc/resolv.conf"), &read("/proc/sys/kernel/hostname"))
+}
+
+/// The domains that the C library appends to a name: see resolv.conf(5).
+fn search_list(variable: Option<&str>, resolv_conf: &str, hostname: &str) -> Vec<String> {
+    let mut lines = resolv_conf.lines().rev();
+    let listed = lines.find_map(|it| it.strip_prefix("search").or(it.strip_prefix("domain")));
+    let list = variable.or(listed).or(hostname.split_once('.').map(|(_, domain)| domain));
+    let domains = list.unwrap_or_default().split_whitespace().map(|it| it.trim_matches('.'));
+    domains.filter(|it| !it.is_empty()).map(str::to_owned).collect()
+}
+
+/// Whether this machine calls each name unknown while DNS is down. Reads `/etc/nsswitch.conf`.
+pub fn system_hides_dns_outage() -> bool {
+    read_to_string("/etc/nsswitch.conf").is_ok_and(|it| hides_dns_outage(&it))
+}
+
+/// A lookup reports the result of its last source, which may come after DNS.
+fn hides_dns_outage(nsswitch: &str) -> bool {
+    let hosts =
+        nsswitch.lines().filter_map(|it| it.split('#').next()?.trim().strip_prefix("hosts:"));
+    let mut later = hosts.flat_map(str::split_whitespace).skip_while(|it| *it != "dns").skip(1);
+    later.any(|it| !it.contains('='))
+}
+
+/// Whether a lookup has failed without saying that the name is unknown. The standard library reports `EAI_AGAIN` only as the
+/// text of glibc or musl.
+pub fn is_name_server_failure(error: &io::Error) -> bool {
+    let text = error.to_string();
+    ["the name server", "Temporary failure in name resolution", "information: Try again"]
+        .iter()
+        .any(|it| text.contains(it))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn source_after_dns_hides_its_outage() {
+        assert!(hides_dns_outage("passwd: files\nhosts:  files dns myhostname\n"));
+        assert!(!hides_dns_outage(
+            "hosts: files myhostname dns [NOTFOUND=return] # last\nrpc: files\n"
+        ));
+    }
+
+    #[test]
+    fn outage_of_a_searched_domain_is_no_deleted_name() {
+        let ask = |name: &str| match name {
+            "c1.down.test." => Err(io::Error::other("Temporary failure in name resolution")),
+            "c1.back.test." => Ok(Vec::new()),
+            _ => Err(io::Error::other("Name or service not known")),
+        };
+        for (name, resolv_conf, is_outage) in [
+            ("c1", "search up.test down.test.", true),
+            ("c1", "domain back.test", true),
+            ("c1", "search down.test\nsearch up.test .", false),
+            ("c1.", "search down.test", false),
+        ] {
+            let outage =
+                hidden_outage(name, Duration::ZERO, &search_list(None, resolv_conf, ""), ask);
+            let is_found = outage.is_some_and(|it| is_name_server_failure(&it));
+            assert_eq!(is_found, is_outage, "{name} with {resolv_conf}");
+        }
+    }
+
+    #[test]
+    fn late_error_is_no_deleted_name() {
+        let outage = hidden_outage("c1.", PATIENCE, &[], |_| Ok(Vec::new()));
+        assert!(outage.is_some_and(|it| is_name_server_failure(&it)));
+    }
+
+    #[test]
+    fn search_list_has_three_sources() {
+        assert_eq!(search_list(Some("a b"), "search c", "me.d\n"), ["a", "b"]);
+        assert_eq!(search_list(None, "search c", "me.d\n"), ["c"]);
+        assert_eq!(search_list(None, "# search c", "me.d.test\n"), ["d.test"]);
+    }
+}
