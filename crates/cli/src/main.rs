@@ -17,6 +17,7 @@ mod failure;
 mod fsck;
 mod history;
 mod lockout;
+mod log_dirs;
 mod manual;
 mod memory;
 mod migrate;

@@ -549,6 +549,7 @@ fn write(
 }
 
 fn check_directories(config: &StorageConfig) -> Result<(), Failure> {
+    crate::log_dirs::check_distinct(config)?;
     config.combined.iter().try_for_each(crate::combined::check_places)?;
     config.combined.iter().try_for_each(crate::combined::check_broker_is_stopped)?;
     for dir in &config.log_dirs {

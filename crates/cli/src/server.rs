@@ -56,7 +56,10 @@ fn check_and_run(parsed: &Parsed) -> Result<(), Failure> {
     if broker_check.is_none() {
         combined::check_not_a_broker(&properties)?;
     }
-    let _lock = lock_log_folder(&properties)?;
+    // The start reports a wrong configuration.
+    let storage = StorageConfig::from_properties(&properties).ok();
+    storage.iter().try_for_each(crate::log_dirs::check_distinct)?;
+    let _lock = storage.map(|it| lock_log_folder(&it.metadata_dir)).transpose()?;
     match quorate_server::run::run(file, &overrides, properties, broker_check) {
         0 => Ok(()),
         exit_code => Err(Failure { message: String::new(), exit_code }),
@@ -74,11 +77,8 @@ pub fn check_settings(
 }
 
 /// The usual lock is in the log directory. If the log's folder is a link, a copy of that directory has its own lock, and the same log.
-fn lock_log_folder(properties: &Properties) -> Result<Option<File>, Failure> {
-    // The start reports a wrong configuration, a missing folder, and a directory that is in use.
-    let Ok(StorageConfig { metadata_dir, .. }) = StorageConfig::from_properties(properties) else {
-        return Ok(None);
-    };
+fn lock_log_folder(metadata_dir: &Path) -> Result<Option<File>, Failure> {
+    // The start reports a missing folder, and a directory that is in use.
     let path = metadata_dir.join(METADATA_DIR);
     let Ok(folder) = File::open(&path) else { return Ok(None) };
     let is_taken = matches!(folder.try_lock(), Err(TryLockError::WouldBlock));

@@ -436,3 +436,34 @@ fn feature_with_two_levels_is_reported() {
     let twice = ["-s", "-f", "group.version=1", "-f", "group.version=0"];
     format(&Node::dynamic(1), &twice).assert_err(0, "two levels, so 1 has no effect");
 }
+
+/// The messages called the only log a second one, and advised to move it away.
+#[test]
+fn one_directory_under_two_names_is_refused() {
+    const SAME: &str = "are the same directory";
+    let node = Node::dynamic(1);
+    let (file, dir) = (node.file(), node.dir());
+    let other = dir.with_file_name("other");
+    let right = std::fs::read_to_string(&file).unwrap();
+    let wrong = format!("{right}\nlog.dirs={},{}\n", dir.display(), other.display());
+    std::os::unix::fs::symlink(dir.file_name().unwrap(), &other).unwrap();
+    std::fs::write(&file, &wrong).unwrap();
+    format(&node, &["--standalone"]).assert_err(2, SAME);
+    assert!(!dir.join("meta.properties").exists());
+
+    std::fs::write(&file, &right).unwrap();
+    assert_eq!(format(&node, &["--standalone"]).exit_code, 0);
+    std::fs::write(&file, &wrong).unwrap();
+    let assert_all_refuse = || {
+        quorate(&["storage", "info", "-c", &file]).assert_err(2, SAME);
+        quorate(&["server", &file]).assert_err(2, SAME);
+        quorate(&["quorum", "replace-controller", "--config", &file]).assert_err(2, SAME);
+    };
+    assert_all_refuse();
+
+    std::fs::remove_file(&other).unwrap();
+    std::fs::create_dir(&other).unwrap();
+    let log = "__cluster_metadata-0";
+    std::os::unix::fs::symlink(dir.join(log), other.join(log)).unwrap();
+    assert_all_refuse();
+}

@@ -277,6 +277,9 @@ fn refused_directories(config: &StorageConfig) -> Option<String> {
     if !config.log_dirs.iter().any(is_own) {
         return None;
     }
+    if let Err(failure) = crate::log_dirs::check_distinct(config) {
+        return Some(failure.message);
+    }
     match crate::storage_tool::check_start(config) {
         // The server's user may be allowed to read more than this one.
         Ok(()) | Err(StorageError::Io { .. }) => None,

@@ -1,0 +1,54 @@
+//! Log directories that are one directory under two names, because of a link or a second mount.
+
+use crate::failure::Failure;
+use quorate_config::StorageConfig;
+use quorate_storage::METADATA_DIR;
+use std::collections::BTreeMap;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+/// Linux follows this many links in one path.
+const LINKS_MAX: usize = 40;
+
+/// Refuses two log directories that have, or would have, the same `__cluster_metadata-0`. Call this before any other check of the
+/// directories: those take the only log for a second one, and advise to move it away.
+pub fn check_distinct(config: &StorageConfig) -> Result<(), Failure> {
+    let mut known = BTreeMap::new();
+    for dir in &config.log_dirs {
+        let Some(place) = Place::of(&dir.join(METADATA_DIR)) else { continue };
+        if let Some(first) = known.insert(place, dir) {
+            return Err(Failure::usage(format!(
+                "the log directories {} and {} are the same directory, or share one {METADATA_DIR}, because of a link or a mount. \
+                 Use only one of these names in log.dirs and metadata.log.dir. Do not move or delete any files",
+                first.display(),
+                dir.display()
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Where a path leads, also if its end does not exist yet.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Place {
+    /// The device and the inode of the last part that exists.
+    existing: (u64, u64),
+    missing: PathBuf,
+}
+
+impl Place {
+    /// `None` for a loop of links.
+    fn of(path: &Path) -> Option<Place> {
+        let mut path = std::path::absolute(path).ok()?;
+        for _ in 0..LINKS_MAX {
+            let last = path.ancestors().find(|it| it.symlink_metadata().is_ok())?;
+            let missing = path.strip_prefix(last).ok()?.to_owned();
+            if let Ok(found) = last.metadata() {
+                return Some(Place { existing: (found.dev(), found.ino()), missing });
+            }
+            // `format` may create the target of this link.
+            path = last.parent()?.join(last.read_link().ok()?).join(missing);
+        }
+        None
+    }
+}
