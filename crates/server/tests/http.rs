@@ -270,6 +270,25 @@ fn livez_answers_while_others_hold_all_connections() {
     }
 }
 
+#[test]
+fn unread_page_makes_room_for_others() {
+    let long = Duration::from_secs(600);
+    let limits = HttpLimits {
+        first_request: long,
+        next_request: long,
+        unread_bytes: 1,
+        ..Default::default()
+    };
+    let http = TestHttp::start(limits, &[]);
+    let mut slow = http.connect();
+    // No socket's buffers have room for these pages. The server leaves requests unread, so its close is a reset.
+    slow.write_all(&b"GET /console HTTP/1.1\r\n\r\n".repeat(2_000)).unwrap();
+    quorate_testkit::wait_for("the slow reader's end", || {
+        assert_eq!(http.get("/console").1, http::console::PAGE);
+        slow.take_error().unwrap()
+    });
+}
+
 /// In a flood, each connection was replaced before its request was read.
 #[test]
 fn connections_that_arrive_together_all_get_responses() {

@@ -15,6 +15,7 @@ mod request;
 mod server;
 pub mod state;
 mod status;
+mod unread;
 
 pub use pages::Pages;
 pub use request::Request;

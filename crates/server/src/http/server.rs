@@ -1,11 +1,11 @@
 //! The sockets of the HTTP listener, and their limits. hyper parses the requests and writes the responses.
 
+use super::unread::{Reader, UnreadPages};
 use super::{Answer, Pages, Request};
 use crate::net::accept::BoundListener;
 use crate::net::crowd::{Crowd, Place};
 use crate::net::logins::{Logins, first_message};
 use crate::net::memory::{Holder, Trust};
-use bytes::Bytes;
 use http_body_util::Full;
 use hyper::body::{Body, Incoming};
 use hyper::header::{self, HeaderValue};
@@ -24,6 +24,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
+use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
@@ -46,6 +47,8 @@ pub struct HttpLimits {
     /// Each later request must be complete this long after the previous response was ready. The client must also read
     /// that response in this time.
     pub next_request: Duration,
+    /// Maximum memory of all pages that their clients have not read yet. For a page beyond that, other connections are closed.
+    pub unread_bytes: usize,
 }
 
 impl Default for HttpLimits {
@@ -55,6 +58,7 @@ impl Default for HttpLimits {
             first_request: Duration::from_secs(2),
             // Equal to the usual pause between two scrapes. A longer time would only keep sockets open.
             next_request: Duration::from_secs(20),
+            unread_bytes: 32 << 20,
         }
     }
 }
@@ -69,6 +73,7 @@ pub const SOCKET_SIZES: SocketSizes =
 /// Serves until its task is dropped. The caller reloads `tls`.
 pub async fn serve(bound: BoundListener, tls: HttpTls, pages: Pages, limits: HttpLimits) {
     let (crowd, logins) = (Arc::new(Crowd::default()), Arc::new(Logins::default()));
+    let unread = Arc::new(UnreadPages::new(limits.unread_bytes));
     loop {
         let (stream, from) = match bound.accept().await {
             Ok(accepted) => accepted,
@@ -85,16 +90,19 @@ pub async fn serve(bound: BoundListener, tls: HttpTls, pages: Pages, limits: Htt
         let (pages, tls, logins) = (pages.clone(), tls.clone(), logins.clone());
         let address = from.ip().to_canonical();
         let who = Holder { trust: Trust::Stranger, address: network(address) };
+        let reader = Arc::new(Reader { address: who.address, close: Notify::new() });
+        let unread = unread.clone();
         crowd.join(who.address, who.address, |place| {
             let task = tokio::spawn(async move {
                 // A response is one single write.
                 let _ = stream.set_nodelay(true);
                 let due = Instant::now() + limits.first_request;
+                let memory = (&unread, &reader);
                 let ended = match tls {
-                    None => converse(stream, &pages, &place, limits, due).await,
+                    None => converse(stream, &pages, &place, memory, limits, due).await,
                     Some(tls) => match shake_hands(stream, &tls, &logins, (who, &place), due).await
                     {
-                        Ok(stream) => converse(stream, &pages, &place, limits, due).await,
+                        Ok(stream) => converse(stream, &pages, &place, memory, limits, due).await,
                         Err(error) => {
                             return tracing::debug!(%from, %error, "a TLS handshake failed");
                         }
@@ -137,6 +145,7 @@ async fn converse(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     pages: &Pages,
     place: &Place,
+    (unread, reader): (&Arc<UnreadPages>, &Arc<Reader>),
     limits: HttpLimits,
     first_due: Instant,
 ) -> hyper::Result<()> {
@@ -151,12 +160,14 @@ async fn converse(
         let response = respond(pages, &request).await;
         place.is_served(false);
         set_due(Some(Instant::now() + limits.next_request));
-        Ok::<_, Infallible>(response)
+        Ok::<_, Infallible>(response.map(|page| Full::new(unread.hold(reader, page))))
     });
     let mut connection = pin!(
         http1::Builder::new()
             .max_headers(FIELDS_MAX)
             .max_buf_size(HEAD_MAX_BYTES)
+            // Otherwise hyper may copy a page, and the copy would not count.
+            .writev(true)
             .title_case_headers(true)
             // `nc -N` and `socat` close their side right after the request.
             .half_close(true)
@@ -170,12 +181,13 @@ async fn converse(
         }
         tokio::select! {
             ended = connection.as_mut() => return ended,
+            () = reader.close.notified() => return Ok(()),
             () = sleep_until(until.unwrap_or(now + limits.next_request)) => {}
         }
     }
 }
 
-async fn respond(pages: &Pages, request: &hyper::Request<Incoming>) -> Response<Full<Bytes>> {
+async fn respond(pages: &Pages, request: &hyper::Request<Incoming>) -> Response<String> {
     let target = request.uri().path_and_query().map_or("/", |it| it.as_str());
     let refused = if request.method() != Method::GET {
         Some((StatusCode::METHOD_NOT_ALLOWED, "only GET is served\n"))
@@ -206,8 +218,8 @@ async fn respond(pages: &Pages, request: &hyper::Request<Incoming>) -> Response<
     response
 }
 
-fn write(answer: Answer) -> Response<Full<Bytes>> {
-    let mut response = Response::new(Full::new(answer.body.into()));
+fn write(answer: Answer) -> Response<String> {
+    let mut response = Response::new(answer.body);
     *response.status_mut() =
         StatusCode::from_u16(answer.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let kind = HeaderValue::from_static(answer.content_type);
