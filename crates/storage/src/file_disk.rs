@@ -12,6 +12,7 @@ use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt, lchown};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 /// Real files (Unix).
 #[derive(Clone, Copy, Debug, Default)]
@@ -193,14 +194,12 @@ impl FileLock {
         give_to_owner(&path).at("change the owner of", &path)?;
         match fcntl(&file, FcntlArg::F_SETLK(&whole_file())) {
             Ok(_) => {}
-            Err(Errno::EACCES | Errno::EAGAIN) => {
-                return Err(StorageError::Locked { lock: path, holder: holder(&file) });
-            }
+            Err(Errno::EACCES | Errno::EAGAIN) => return Err(taken(path, &file)),
             Err(errno) => return Err(io::Error::from(errno)).at("lock", &path),
         }
         // Somebody may have deleted the lock file of a running process. Its lock on the directory remains.
         let directory = File::open(parent).at("open", parent)?;
-        if let Err(TryLockError::WouldBlock) = directory.try_lock() {
+        if stays_locked(&directory) {
             let holder =
                 format!("a process that is ending, or whose {} was deleted", path.display());
             return Err(StorageError::Locked { lock: parent.to_owned(), holder });
@@ -208,6 +207,47 @@ impl FileLock {
         held.insert(path.clone());
         Ok(FileLock { path, _file: file, _directory: directory })
     }
+}
+
+/// A holder that is ending is no reason for a refusal: a service manager does not repeat a start after exit code 3.
+fn taken(path: PathBuf, file: &File) -> StorageError {
+    let holder = holder(file);
+    // A holder that ends between these two questions has no status.
+    if !holder_pid(file).is_some_and(is_ending) && holder_pid(file).is_some() {
+        return StorageError::Locked { lock: path, holder };
+    }
+    let why = format!(
+        "its holder ({holder}) is ending. Try again. If that process does not end, its disk probably hangs"
+    );
+    StorageError::Io {
+        doing: "lock",
+        path,
+        source: io::Error::new(io::ErrorKind::ResourceBusy, why),
+    }
+}
+
+/// Whether a process was killed, or has begun to exit. It keeps its locks until all its threads have returned from the disk, and
+/// its memory is free. Only Linux shows that.
+fn is_ending(pid: libc::pid_t) -> bool {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
+    let has_kill = |signals: u128| signals & (1 << (libc::SIGKILL - 1)) != 0;
+    status.lines().filter_map(|it| it.split_once(':')).any(|(name, value)| match name {
+        "State" => value.trim().starts_with('Z'),
+        "ShdPnd" | "SigPnd" => u128::from_str_radix(value.trim(), 16).is_ok_and(has_kill),
+        _ => false,
+    })
+}
+
+/// Tries to lock a directory for a second. A process that ends releases it a moment after its lock file, and no call waits for a
+/// lock with a timeout.
+fn stays_locked(directory: &File) -> bool {
+    (0..100).all(|_| {
+        let is_locked = matches!(directory.try_lock(), Err(TryLockError::WouldBlock));
+        if is_locked {
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        is_locked
+    })
 }
 
 impl Drop for FileLock {
@@ -248,13 +288,19 @@ fn whole_file() -> libc::flock {
     }
 }
 
-fn holder(file: &File) -> String {
+/// `None` if the file is not locked. A process that this one cannot see has no positive id.
+fn holder_pid(file: &File) -> Option<libc::pid_t> {
     let mut lock = whole_file();
     match fcntl(file, FcntlArg::F_GETLK(&mut lock)) {
-        Ok(_) if lock.l_type == libc::F_UNLCK as libc::c_short => {
-            "a process that has just released it".to_owned()
-        }
-        Ok(_) if lock.l_pid > 0 => format!("process {}", lock.l_pid),
-        _ => "another process (in another container or on another host)".to_owned(),
+        Ok(_) => (lock.l_type != libc::F_UNLCK as libc::c_short).then_some(lock.l_pid),
+        Err(_) => Some(0),
+    }
+}
+
+fn holder(file: &File) -> String {
+    match holder_pid(file) {
+        None => "a process that has just released it".to_owned(),
+        Some(pid) if pid > 0 => format!("process {pid}"),
+        Some(_) => "another process (in another container or on another host)".to_owned(),
     }
 }

@@ -13,6 +13,8 @@ fn second_process_holding_the_lock() {
     let Some(path) = std::env::var_os(PATH_VARIABLE).map(PathBuf::from) else { return };
     let response = match FileDisk.lock(&path) {
         Ok(lock) => {
+            // A process with much memory needs some time to end.
+            let _memory = std::hint::black_box(vec![1_u8; 64 << 20]);
             println!("\nheld");
             let mut line = String::new();
             std::io::stdin().read_line(&mut line).unwrap();
@@ -83,6 +85,23 @@ fn killed_process_releases_lock() {
     child.kill().unwrap();
     child.wait().unwrap();
     FileDisk.lock(&path).unwrap();
+}
+
+/// The test does not choose the moment of each attempt, so it has several rounds.
+#[test]
+fn holder_that_is_ending_causes_no_refusal() {
+    let temporary = tempfile::tempdir().unwrap();
+    let path = temporary.path().join(".lock");
+    for _ in 0..10 {
+        let mut child = second_process(&path);
+        assert_eq!(answer(&mut child), "held");
+        child.kill().unwrap();
+        while let Err(error) = FileDisk.lock(&path) {
+            assert_eq!(error.exit_code(), 1, "{error}");
+            assert!(error.to_string().contains("is ending. Try again"), "{error}");
+        }
+        child.wait().unwrap();
+    }
 }
 
 #[test]
