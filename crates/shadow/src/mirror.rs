@@ -16,7 +16,7 @@ use quorate_protocol::batch::BatchHeader;
 use quorate_storage::{
     COPY_MANIFEST, CommittedStore, CopyManifest, Disk, DiskLock, EPOCH_CHECKPOINT, FileDisk, LOCK,
     LogConfig, LogReader, LogWriter, METADATA_DIR, ReadOnlyDisk, Snapshots, StorageError, open_log,
-    remove_leftovers,
+    remove_leftovers, sync_found_files,
 };
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -145,6 +145,7 @@ impl Mirror {
         let lock = disk.lock(&dir.join(LOCK))?;
         let metadata = dir.join(METADATA_DIR);
         disk.create_dir_all(&metadata).map_err(|source| storage_at(&metadata, source))?;
+        sync_found_files(&disk, dir)?;
         remove_leftovers(disk.as_ref(), &metadata)?;
         let snapshots = Snapshots::new(disk.clone(), &metadata);
         let newest = snapshots.newest()?;

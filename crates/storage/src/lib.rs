@@ -23,6 +23,7 @@ mod epochs;
 mod error;
 mod file_disk;
 mod format;
+mod found_files;
 mod log;
 mod mem_disk;
 mod meta_properties;
@@ -55,6 +56,7 @@ pub use format::{
     DirRole, FormatSpec, FormattedDir, InitialVoters, check_format, check_log_has_properties,
     format, format_around_log,
 };
+pub use found_files::sync_found_files;
 pub use log::{
     Appended, BYTES_PER_SYNC_MAX, COMPANION_SUFFIXES, EPOCH_CHECKPOINT, LogConfig, LogReader,
     LogWriter, ReadAhead, SAVED_SUFFIX,

@@ -6,6 +6,7 @@ use crate::committed::CommittedStore;
 use crate::disk::{Disk, DiskLock, remove_if_there};
 use crate::error::{At, StorageError};
 use crate::format::{check_log_has_properties, check_owner};
+use crate::found_files::sync_found_files;
 use crate::log::{LogConfig, LogReader, LogWriter, check_nothing_saved};
 use crate::meta_properties::{META_PROPERTIES, MetaProperties, new_directory_id};
 use crate::mutant::mutated;
@@ -109,7 +110,7 @@ pub fn open_node_dir(
 
     let dir = root.join(METADATA_DIR);
     disk.create_dir_all(&dir).at("create", &dir)?;
-    disk.sync_dir(root).at("sync", root)?;
+    sync_found_files(&disk, root)?;
     check_nothing_saved(disk.as_ref(), &dir)?;
     let local = ReplicaKey { id: meta.node_id, directory_id: Some(directory_id) };
     let committed_store =

@@ -2,8 +2,8 @@
 
 use crate::files::{text, write};
 use crate::support::{load_fixture, open};
-use quorate_base::{CommittedMark, NodeId};
-use quorate_storage::{Disk, ElectionState, QuorumStateVersion, StorageError};
+use quorate_base::{CommittedMark, NodeId, Prng};
+use quorate_storage::{Disk, ElectionState, MemDisk, NodeDir, QuorumStateVersion, StorageError};
 use std::path::Path;
 
 /// Somebody replaces a lost disk by a copy of another controller's, and gives it the lost one's ids.
@@ -64,5 +64,30 @@ fn copied_vote_is_not_given_again() {
     disk.remove(Path::new("/quorate.vote")).unwrap();
     for _ in ["first start", "restart"] {
         assert_eq!(open(&disk, 1).unwrap().election.voted.map(|it| it.id), Some(NodeId(1)));
+    }
+}
+
+/// The guide says to copy a directory to a new disk. A node then acknowledged records on top of files that were only in memory.
+#[test]
+fn start_makes_a_fresh_copy_durable() {
+    let original = load_fixture("4.3.0/controller-1");
+    let dir = open(&original, 1).unwrap();
+    dir.votes.save(&dir.election, QuorumStateVersion::V1).unwrap();
+    let state = |dir: NodeDir| (dir.meta, dir.election, dir.log_end, dir.newest_snapshot);
+    let expected = state(dir);
+    for seed in 0..20 {
+        let copy = MemDisk::new();
+        for dir in ["/", "/__cluster_metadata-0"].map(Path::new) {
+            copy.create_dir_all(dir).unwrap();
+            for path in original.list(dir).unwrap().into_iter().map(|it| dir.join(it)) {
+                let file = original.open_read(&path).unwrap();
+                let mut bytes = vec![0; usize::try_from(file.len().unwrap()).unwrap()];
+                file.read_at(&mut bytes, 0).unwrap();
+                copy.create(&path).unwrap().write_at(&bytes, 0).unwrap();
+            }
+        }
+        drop(open(&copy, 1).unwrap());
+        copy.crash_in_any_order(&mut Prng::new(seed));
+        assert_eq!(state(open(&copy, 1).unwrap()), expected, "seed {seed}");
     }
 }
