@@ -109,9 +109,9 @@ pub enum ClientError {
 }
 
 impl ClientError {
-    /// Whether the address was never tried, because DNS gave no answer.
-    pub fn is_name_server_failure(&self) -> bool {
-        matches!(self, ClientError::Connect { source, .. } if quorate_security::names::is_name_server_failure(source))
+    /// Whether the address was never tried, and an outage of DNS may be the reason.
+    pub fn may_be_dns_outage(&self) -> bool {
+        matches!(self, ClientError::Connect { source, .. } if quorate_security::names::may_have_address(source))
     }
 
     /// Converts an error code of a response to an error. `what` describes the request.

@@ -10,7 +10,9 @@ use std::{fmt, io};
 use ureq::unversioned::resolver::{DefaultResolver, ResolvedSocketAddrs};
 use ureq::unversioned::transport::{DefaultConnector, NextTimeout};
 
-pub use crate::system_names::{ask_system, is_name_server_failure, system_hides_dns_outage};
+pub use crate::system_names::{
+    ask_system, is_name_server_failure, may_have_address, system_hides_dns_outage,
+};
 
 /// After this time without a response, the addresses of the last successful lookup are used.
 pub const PATIENCE: Duration = Duration::from_secs(1);

@@ -77,6 +77,14 @@ pub fn is_name_server_failure(error: &io::Error) -> bool {
         .any(|it| text.contains(it))
 }
 
+/// Whether a name may have an address, although its lookup has failed. If the query for IPv4 fails while a cache still knows that
+/// there is no IPv6 address, the C library reports a name without addresses (`EAI_NODATA`).
+pub fn may_have_address(error: &io::Error) -> bool {
+    let text = error.to_string();
+    is_name_server_failure(error)
+        || ["No address associated with", "no usable address"].iter().any(|it| text.contains(it))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

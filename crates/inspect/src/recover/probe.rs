@@ -89,7 +89,7 @@ pub fn probe(
 fn without_connection(error: &ClientError) -> Answer {
     let why = error.to_string();
     match error {
-        _ if error.is_name_server_failure() => Answer::NotChecked(why),
+        _ if error.may_be_dns_outage() => Answer::NotChecked(why),
         ClientError::Connect { .. } => Answer::NoAnswer(why),
         _ if error.is_configuration_error() => Answer::AccessDenied(why),
         ClientError::Timeout { .. } => Answer::Silent(why),
@@ -152,5 +152,6 @@ fn failure_of_dns_is_no_dead_controller() {
         })
     };
     assert!(matches!(of("Temporary failure in name resolution"), Answer::NotChecked(_)));
+    assert!(matches!(of("No address associated with hostname"), Answer::NotChecked(_)));
     assert!(matches!(of("Name or service not known"), Answer::NoAnswer(_)));
 }
