@@ -380,3 +380,10 @@ fn filter_names_the_changes_that_it_cannot_judge() {
             .assert_err(0, "nothing matches in the audit logs that were read");
     }
 }
+
+#[test]
+fn audit_logs_that_are_left_out_are_named() {
+    let (leader, copies) = (alone(&[]), tempfile::tempdir().unwrap());
+    quorate(&["history", &leader.address, "--audit", &copies.path().display().to_string()])
+        .assert_err(0, "only the audit logs in the given paths are read");
+}

@@ -46,7 +46,7 @@ pub fn command() -> Command {
                  [default: $QUORATE_BOOTSTRAP]",
             ),
             bootstrap(),
-            repeated("audit", "PATH", "More audit logs: a directory, or a file"),
+            repeated("audit", "PATH", "Audit logs to read, next to those in the directories: a directory, or a file. Running controllers are then not asked for theirs"),
             option("since", "TIME", "2026-11-22, 2026-11-22T22:38:25.123Z (UTC), or how long ago: 30m, 12h, 7d"),
             option("until", "TIME", "The same"),
             option("topic", "NAME", "This topic, its partitions, its configuration, and ACLs on exactly its name"),
@@ -225,6 +225,11 @@ impl Request {
                 self.follow,
             ))
         } else {
+            if !addresses.is_empty() {
+                eprintln!(
+                    "only the audit logs in the given paths are read. For those of the running controllers, give only the address"
+                );
+            }
             Audits::new(self.audits.clone())
         };
         audits.read_on().map_err(|error| Failure::failed(format!("the audit: {error}")))?;
