@@ -7,7 +7,7 @@ use crate::shadow::arguments::Bootstrap;
 use quorate_base::NodeId;
 use quorate_client::{Options, host_port};
 use quorate_config::StorageConfig;
-use quorate_config::address::parse_voter;
+use quorate_config::address::{controller_address, parse_host_port, parse_voter};
 use quorate_inspect::recover::{Answer, ProbeResult, probe};
 use quorate_metadata::Image;
 use quorate_storage::read_properties;
@@ -22,18 +22,25 @@ pub struct Peer {
     pub address: String,
 }
 
-/// All of `controller.quorum.voters` and `controller.quorum.bootstrap.servers`.
+/// All of `controller.quorum.voters` and `controller.quorum.bootstrap.servers`. Fails if an entry has no address: a running
+/// controller would count as gone.
 pub fn configured(file: &Path) -> Result<Vec<Peer>, Failure> {
     let properties = read_properties(file)?;
-    let list = |key: &str| -> Vec<String> {
-        let value = properties.get(key).map(|it| it.value.clone()).unwrap_or_default();
-        value.split(',').map(|it| it.trim().to_owned()).filter(|it| !it.is_empty()).collect()
-    };
-    let voters = list("controller.quorum.voters");
-    let voters = voters.iter().filter_map(|text| parse_voter(text));
-    let voters = voters.map(|it| Peer { id: Some(it.id), address: host_port(&it.host, it.port) });
-    let servers = list("controller.quorum.bootstrap.servers").into_iter();
-    Ok(voters.chain(servers.map(|address| Peer { id: None, address })).collect())
+    let mut peers = Vec::new();
+    for key in ["controller.quorum.voters", "controller.quorum.bootstrap.servers"] {
+        for entry in properties.get(key).into_iter().flat_map(|it| quorate_config::parts(&it.value))
+        {
+            let Some((host, port)) = parse_host_port(controller_address(entry)) else {
+                let file = file.display();
+                return Err(Failure::usage(format!("{file}: {key}: \"{entry}\" has no host:port")));
+            };
+            peers.push(Peer {
+                id: parse_voter(entry).map(|it| it.id),
+                address: host_port(&host, port),
+            });
+        }
+    }
+    Ok(peers)
 }
 
 /// The address of the node's own controller listener.

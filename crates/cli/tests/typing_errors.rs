@@ -30,6 +30,21 @@ fn carriage_return_after_the_cluster_id_begins_no_second_quorum() {
 }
 
 #[test]
+fn no_form_of_the_bootstrap_list_hides_a_quorum() {
+    let running = alone(&[]);
+    for (form, exit_code, text) in [
+        ("CONTROLLER://ADDRESS", 3, "has a quorum already"),
+        ("1@ADDRESS", 3, "has a quorum already"),
+        ("ADDRESS;", 2, "has no host:port"),
+    ] {
+        let list = form.replace("ADDRESS", &running.address);
+        let file = Node::new(2, &format!("controller.quorum.bootstrap.servers={list}"));
+        quorate(&["storage", "format", "-t", "cluster-A", "-c", &file.file(), "--standalone"])
+            .assert_err(exit_code, text);
+    }
+}
+
+#[test]
 fn recover_deletes_no_folder_that_it_has_not_copied() {
     let (node, _) = alone(&[]).stop();
     let saved = node.dir().join("__cluster_metadata-0/saved");

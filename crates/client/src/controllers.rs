@@ -75,8 +75,8 @@ fn configured(
         .call(DescribeConfigsRequest { resources: vec![resource], ..Default::default() })?;
     let lists =
         response.results.iter().flat_map(|it| &it.configs).filter_map(|it| it.value.as_deref());
-    // A voter is `ID@HOST:PORT`.
+    // A voter is `ID@HOST:PORT`, and a bootstrap server may be `NAME://HOST:PORT`.
     let addresses =
-        lists.flat_map(|it| it.split(',')).filter_map(|it| it.trim().rsplit('@').next());
+        lists.flat_map(|it| it.split(',')).filter_map(|it| it.trim().rsplit(['@', '/']).next());
     Ok(addresses.filter(|it| !it.is_empty()).map(str::to_owned).collect())
 }

@@ -93,6 +93,16 @@ pub fn parse_voter(text: &str) -> Option<StaticVoter> {
     Some(StaticVoter { id, host, port })
 }
 
+/// Parses an entry of `controller.quorum.bootstrap.servers`. Like Kafka, it ignores a listener's name: `CONTROLLER://host:port`.
+pub fn parse_bootstrap_server(text: &str) -> Option<(String, u16)> {
+    parse_host_port(text.split_once("://").map_or(text, |(_, address)| address))
+}
+
+/// The `host:port` part of an entry of `controller.quorum.voters` or `controller.quorum.bootstrap.servers`. It is not checked.
+pub fn controller_address(entry: &str) -> &str {
+    entry.rsplit(['@', '/']).next().unwrap_or_default().trim()
+}
+
 /// Parses `host:port`. Both parts are required.
 pub fn parse_host_port(text: &str) -> Option<(String, u16)> {
     split_host_port(text).filter(|(host, port)| !host.is_empty() && *port > 0)

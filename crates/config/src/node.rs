@@ -330,7 +330,7 @@ pub(super) fn read_quorum(
     let voters = read_voters(v);
     let mut servers = Vec::new();
     for entry in v.list("controller.quorum.bootstrap.servers") {
-        match address::parse_host_port(&entry) {
+        match address::parse_bootstrap_server(&entry) {
             Some(server) => servers.push(server),
             None => v.wrong_named(
                 "controller.quorum.bootstrap.servers",

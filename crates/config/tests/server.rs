@@ -24,6 +24,17 @@ fn load_with(lines: &str) -> Result<ServerConfig, String> {
     load(&format!("{GOOD}{lines}"))
 }
 
+/// Kafka 3.9.1 and 4.3.1 accept this.
+#[test]
+fn bootstrap_server_may_name_its_listener() {
+    let text =
+        format!("{GOOD}\ncontroller.quorum.bootstrap.servers=CONTROLLER://a:1,SASL_SSL://[::1]:2");
+    assert_eq!(
+        load(&text).unwrap().bootstrap_servers,
+        [("a".to_owned(), 1), ("::1".to_owned(), 2)]
+    );
+}
+
 #[test]
 fn plain_file_gets_kafkas_defaults() {
     let config = load(GOOD).unwrap();

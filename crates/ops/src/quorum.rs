@@ -139,7 +139,8 @@ impl ObservedQuorum {
             .keys()
             .filter_map(|id| self.info(*id)?.setting("controller.quorum.bootstrap.servers"));
         let own = self.controllers.values().map(|it| it.address.as_str());
-        own.chain(listed.flat_map(quorate_config::parts)).map(str::to_owned)
+        let listed = listed.flat_map(quorate_config::parts);
+        own.chain(listed.map(quorate_config::address::controller_address)).map(str::to_owned)
     }
 
     /// The leader's `min.insync.replicas`, which applies to topics without their own value; `None` if it is not known.

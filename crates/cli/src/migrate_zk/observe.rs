@@ -169,7 +169,7 @@ fn leader_age(quorum: &Quorum, observed: &ObservedQuorum) -> Duration {
 /// `host:port` of all controllers in the values of [`ADDRESSES`].
 fn addresses<'a>(values: impl Iterator<Item = &'a str>) -> Vec<String> {
     let entries = values.flat_map(|value| value.trim_matches(['[', ']']).split(','));
-    let addresses = entries.map(|entry| entry.rsplit('@').next().unwrap_or_default().trim());
+    let addresses = entries.map(quorate_config::address::controller_address);
     let mut addresses: Vec<String> =
         addresses.filter(|it| !it.is_empty()).map(str::to_owned).collect();
     addresses.sort();
