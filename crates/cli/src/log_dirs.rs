@@ -1,8 +1,8 @@
-//! Log directories that are one directory under two names, because of a link or a second mount.
+//! Paths in `log.dirs` and `metadata.log.dir` that do not name what the operator means.
 
 use crate::failure::Failure;
 use quorate_config::StorageConfig;
-use quorate_storage::METADATA_DIR;
+use quorate_storage::{Disk, FileDisk, META_PROPERTIES, METADATA_DIR, parse_segment_file_name};
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -10,9 +10,29 @@ use std::path::{Path, PathBuf};
 /// Linux follows this many links in one path.
 const LINKS_MAX: usize = 40;
 
-/// Refuses two log directories that have, or would have, the same `__cluster_metadata-0`. Call this before any other check of the
-/// directories: those take the only log for a second one, and advise to move it away.
-pub fn check_distinct(config: &StorageConfig) -> Result<(), Failure> {
+/// Call this before any other check of the directories: those would advise to format them, or to move the only log away.
+pub fn check(config: &StorageConfig) -> Result<(), Failure> {
+    config.log_dirs.iter().try_for_each(|it| check_not_the_log(it))?;
+    check_distinct(config)
+}
+
+/// Refuses the folder of a log. It looks unformatted, so `format` would begin an empty quorum in it.
+fn check_not_the_log(dir: &Path) -> Result<(), Failure> {
+    let is_of_log = |name: &String| parse_segment_file_name(name).is_some();
+    if dir.join(META_PROPERTIES).exists()
+        || !FileDisk.list(dir).is_ok_and(|it| it.iter().any(is_of_log))
+    {
+        return Ok(());
+    }
+    Err(Failure::usage(format!(
+        "{} has segments, so it is the folder of a log. In log.dirs and metadata.log.dir, name the directory that contains \
+         {METADATA_DIR} and {META_PROPERTIES}. Do not format anything",
+        dir.display()
+    )))
+}
+
+/// Refuses two log directories that have, or would have, the same `__cluster_metadata-0`, because of a link or a second mount.
+fn check_distinct(config: &StorageConfig) -> Result<(), Failure> {
     let mut known = BTreeMap::new();
     for dir in &config.log_dirs {
         let Some(place) = Place::of(&dir.join(METADATA_DIR)) else { continue };

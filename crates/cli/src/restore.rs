@@ -549,7 +549,7 @@ fn write(
 }
 
 fn check_directories(config: &StorageConfig) -> Result<(), Failure> {
-    crate::log_dirs::check_distinct(config)?;
+    crate::log_dirs::check(config)?;
     config.combined.iter().try_for_each(crate::combined::check_places)?;
     config.combined.iter().try_for_each(crate::combined::check_broker_is_stopped)?;
     for dir in &config.log_dirs {

@@ -9,8 +9,7 @@ use quorate_config::{Properties, ServerConfig, StorageConfig, ZK_MIGRATION_FLAG}
 use quorate_inspect::{InspectOptions, inspect};
 use quorate_server::logging;
 use quorate_server::run::read_settings;
-use quorate_storage::{LOCK, METADATA_DIR, lock_holder};
-use std::fs::{File, TryLockError};
+use quorate_storage::lock_log_folder;
 use std::path::Path;
 
 /// Describes the command line.
@@ -58,7 +57,7 @@ fn check_and_run(parsed: &Parsed) -> Result<(), Failure> {
     }
     // The start reports a wrong configuration.
     let storage = StorageConfig::from_properties(&properties).ok();
-    storage.iter().try_for_each(crate::log_dirs::check_distinct)?;
+    storage.iter().try_for_each(crate::log_dirs::check)?;
     let _lock = storage.map(|it| lock_log_folder(&it.metadata_dir)).transpose()?;
     match quorate_server::run::run(file, &overrides, properties, broker_check) {
         0 => Ok(()),
@@ -74,26 +73,6 @@ pub fn check_settings(
     let properties = without_flag.as_ref().unwrap_or(properties);
     let combined = split(properties)?;
     ServerConfig::from_properties(combined.as_ref().map_or(properties, |it| &it.controller))
-}
-
-/// The usual lock is in the log directory. If the log's folder is a link, a copy of that directory has its own lock, and the same log.
-fn lock_log_folder(metadata_dir: &Path) -> Result<Option<File>, Failure> {
-    // The start reports a missing folder, and a directory that is in use.
-    let path = metadata_dir.join(METADATA_DIR);
-    let Ok(folder) = File::open(&path) else { return Ok(None) };
-    let is_taken = matches!(folder.try_lock(), Err(TryLockError::WouldBlock));
-    if !is_taken
-        || !path.is_symlink()
-        || matches!(lock_holder(&metadata_dir.join(LOCK)), Ok(Some(_)))
-    {
-        return Ok(Some(folder));
-    }
-    let message = format!(
-        "{} is a link to the log of another controller, which is running. Nothing was changed. A copy of a log directory needs its \
-         own log: make it with cp -aL",
-        path.display()
-    );
-    Err(Failure { message, exit_code: 3 })
 }
 
 fn flag_off() -> String {

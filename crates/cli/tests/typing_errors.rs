@@ -137,3 +137,14 @@ fn option_before_and_after_a_subcommand_is_refused() {
     quorate(&["quorum", "--cluster", "a", "-b", "a:1", "status", "-b", "b:1"])
         .assert_err(2, "--bootstrap is given twice");
 }
+
+#[test]
+fn folder_of_the_log_is_not_formatted() {
+    let (node, _) = alone(&[]).stop();
+    let folder = node.dir().join("__cluster_metadata-0");
+    let text = fs::read_to_string(node.file()).unwrap();
+    fs::write(node.file(), format!("{text}\nlog.dirs={}\n", folder.display())).unwrap();
+    quorate(&["storage", "format", "-t", "cluster-A", "-c", &node.file(), "--standalone"])
+        .assert_err(2, "is the folder of a log");
+    quorate(&["server", &node.file()]).assert_err(2, "is the folder of a log");
+}

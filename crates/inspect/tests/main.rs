@@ -10,6 +10,7 @@ mod damage;
 mod golden_directories;
 mod interruptions;
 mod old_copies;
+mod partly_put_back;
 mod recovery;
 mod recovery_of_bad_disks;
 mod recovery_of_bad_segments;

@@ -23,6 +23,10 @@ pub trait Disk: Send + Sync + fmt::Debug {
     fn open_read(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>>;
     /// Opens an existing file for reading and writing.
     fn open_write(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>>;
+    /// The same for a file that is read-only for its owner, such as a snapshot. It stays read-only.
+    fn open_write_protected(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        self.open_write(path)
+    }
     /// Creates a file, or empties an existing one, for reading and writing.
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>>;
     /// Renames within a file system and replaces a file that already has the new name.

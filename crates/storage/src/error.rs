@@ -47,8 +47,9 @@ pub enum StorageError {
     },
     /// A log with a far later epoch than all other files.
     #[error(
-        "the log in {} has epoch {found}, but the vote files have epoch {saved}. Older files were probably copied over the result of \
-         `quorate recover` or `quorate restore`, which does not undo it. Move this directory away, and copy the older one to its place",
+        "the log in {} has epoch {found}, but other files there have only epoch {saved}. The result of `quorate recover` or \
+         `quorate restore` was probably mixed with older files. To go on with that result, copy all of it: __cluster_metadata-0, \
+         quorate.vote and quorate.committed. To go back, move this directory away, and copy the older one to its place",
         dir.display()
     )]
     MixedFiles {
@@ -58,6 +59,16 @@ pub enum StorageError {
         saved: Epoch,
         /// The epoch of the log or the newest snapshot.
         found: Epoch,
+    },
+    /// Two log directories share one `__cluster_metadata-0`, and a controller runs on the other one.
+    #[error(
+        "{} is the log of another controller, which is running: their directories share it through a link or a mount. Nothing was \
+         changed. A copy of a log directory needs its own log: make it with cp -aL",
+        dir.display()
+    )]
+    SharedLog {
+        /// The `__cluster_metadata-0`.
+        dir: PathBuf,
     },
     /// A small state file whose content is invalid.
     #[error("{} is not readable: {why}", file.display())]
@@ -332,6 +343,7 @@ impl StorageError {
             StorageError::Corrupt { .. }
             | StorageError::Inconsistent { .. }
             | StorageError::MixedFiles { .. }
+            | StorageError::SharedLog { .. }
             | StorageError::BadFile { .. }
             | StorageError::UnexpectedMetadataLog { .. }
             | StorageError::DamagedProperties { .. }

@@ -3,6 +3,7 @@
 use crate::disk::{Disk, DiskFile, DiskLock};
 use crate::error::{At, StorageError};
 use crate::meta_properties::META_PROPERTIES;
+use crate::node_dir::METADATA_DIR;
 use nix::errno::Errno;
 use nix::fcntl::{FcntlArg, fcntl};
 use nix::libc;
@@ -69,6 +70,13 @@ impl Disk for FileDisk {
 
     fn open_write(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
         Ok(Arc::new(OsFile(OpenOptions::new().read(true).write(true).open(path)?)))
+    }
+
+    fn open_write_protected(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        let before = fs::metadata(path)?.permissions();
+        fs::set_permissions(path, fs::Permissions::from_mode(before.mode() | 0o200))?;
+        let file = self.open_write(path);
+        fs::set_permissions(path, before).and(file)
     }
 
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
@@ -248,6 +256,23 @@ fn stays_locked(directory: &File) -> bool {
         }
         is_locked
     })
+}
+
+/// Locks the `__cluster_metadata-0` in `root`, until the file is dropped. Call this before [`Disk::lock`]. That lock is in the log
+/// directory, and two of those can share one log through a link or a mount.
+///
+/// `None` if the folder is missing, or if a process uses `root` itself: the steps that follow report that. Fails with
+/// [`StorageError::SharedLog`] after a second if another process has the lock.
+pub fn lock_log_folder(root: &Path) -> Result<Option<File>, StorageError> {
+    let dir = root.join(METADATA_DIR);
+    let Ok(folder) = File::open(&dir) else { return Ok(None) };
+    let is_root_locked =
+        || File::open(root).is_ok_and(|it| matches!(it.try_lock(), Err(TryLockError::WouldBlock)));
+    match stays_locked(&folder) {
+        false => Ok(Some(folder)),
+        true if is_root_locked() => Ok(None),
+        true => Err(StorageError::SharedLog { dir }),
+    }
 }
 
 impl Drop for FileLock {

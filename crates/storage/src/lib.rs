@@ -51,7 +51,7 @@ pub use disk::{Disk, DiskFile, DiskLock, replace_file};
 pub use disk_space::DiskSpace;
 pub use epochs::{EpochCache, EpochStart};
 pub use error::{StorageError, is_disk_full, why_unusable};
-pub use file_disk::{FileDisk, lock_holder};
+pub use file_disk::{FileDisk, lock_holder, lock_log_folder};
 pub use format::{
     DirRole, FormatSpec, FormattedDir, InitialVoters, check_format, check_log_has_properties,
     format, format_around_log,

@@ -6,7 +6,7 @@ use crate::committed::CommittedStore;
 use crate::disk::{Disk, DiskLock, remove_if_there};
 use crate::error::{At, StorageError};
 use crate::format::{check_log_has_properties, check_owner};
-use crate::found_files::sync_found_files;
+use crate::found_files::{sync_found_files, sync_properties};
 use crate::log::{LogConfig, LogReader, LogWriter, check_nothing_saved};
 use crate::meta_properties::{META_PROPERTIES, MetaProperties, new_directory_id};
 use crate::mutant::mutated;
@@ -19,7 +19,8 @@ use crate::replaced_log::has_replaced;
 use crate::snapshot::Snapshots;
 use crate::vote::{ElectionState, VOTE, VoteStore};
 use quorate_base::{
-    CommittedMark, Epoch, NodeId, OffsetAndEpoch, Prng, RESTORE_EPOCH_GAP, ReplicaKey, Uuid,
+    CommittedMark, Epoch, NodeId, OffsetAndEpoch, Prng, RESTORE_EPOCH_GAP, ReplicaKey, UnusedLog,
+    Uuid,
 };
 use std::io;
 use std::path::{Path, PathBuf};
@@ -111,6 +112,7 @@ pub fn open_node_dir(
     let dir = root.join(METADATA_DIR);
     disk.create_dir_all(&dir).at("create", &dir)?;
     sync_found_files(&disk, root)?;
+    config.other_roots.iter().try_for_each(|it| sync_properties(disk.as_ref(), it))?;
     check_nothing_saved(disk.as_ref(), &dir)?;
     let local = ReplicaKey { id: meta.node_id, directory_id: Some(directory_id) };
     let committed_store =
@@ -148,7 +150,11 @@ pub fn open_node_dir(
         true => state_epoch,
         false => mark.as_ref().and_then(|it| voters_epoch(&election, it, local.id)),
     };
-    check_not_mixed(root, last_epoch, newest_snapshot.map(|it| it.epoch))?;
+    let snapshot_epoch = newest_snapshot.map(|it| it.epoch);
+    check_not_mixed(root, last_epoch, snapshot_epoch)?;
+    if let Some(mark) = mark.as_ref().filter(|_| !is_from_kafka) {
+        check_whole_recovery(root, &votes, &election, mark, snapshot_epoch)?;
+    }
     let was_installing = match newest_snapshot.filter(|id| id.offset > 0) {
         Some(id) => resume_reset(&disk, &dir, id)?,
         None => false,
@@ -298,6 +304,30 @@ fn check_not_mixed(
         }
         _ => Ok(()),
     }
+}
+
+/// Fails if only a part of the result of `recover` or `restore` was copied here. The old mark would tell former voters that there
+/// was no recovery, so they would elect leaders of their own.
+fn check_whole_recovery(
+    root: &Path,
+    votes: &VoteStore,
+    election: &ElectionState,
+    mark: &CommittedMark,
+    snapshot_epoch: Option<Epoch>,
+) -> Result<(), StorageError> {
+    // Without this field, the node assumes a recovery.
+    let Some(recovery) = mark.last_recovery else { return Ok(()) };
+    let marked = recovery.max(mark.end.epoch);
+    if let Some((own, of_log)) = votes.own_epochs() {
+        check_not_mixed(root, Some(own.max(marked)), Some(of_log))?;
+    }
+    // The vote was copied too. Both tools write it together with a mark.
+    let written = match election.unused {
+        Some(UnusedLog::Recovered { from_epoch }) if recovery <= from_epoch => Some(election.epoch),
+        Some(UnusedLog::Restored) => snapshot_epoch,
+        _ => None,
+    };
+    check_not_mixed(root, Some(marked), written)
 }
 
 /// Saves the mark, with a copy of what must survive the deletion of the vote files.

@@ -150,6 +150,17 @@ impl VoteStore {
         Some(parse_quorum_state(self.texts.borrow().get(&self.quorum_state)?).ok()?.epoch)
     }
 
+    /// The epochs in `quorate.vote` and in `quorum-state`, if Quorate has written both. It writes them in this order, so the
+    /// second is higher only if the files do not belong together.
+    pub(crate) fn own_epochs(&self) -> Option<(Epoch, Epoch)> {
+        let texts = self.texts.borrow();
+        let state = texts.get(&self.quorum_state).filter(|it| it.contains(WRITTEN_BY))?;
+        Some((
+            parse_vote(texts.get(&self.vote)?).ok()?.epoch,
+            parse_quorum_state(state).ok()?.epoch,
+        ))
+    }
+
     /// Whether Quorate has saved this state, which [`VoteStore::load`] has returned, in an election.
     pub(crate) fn has_run_quorate(&self, state: &ElectionState) -> Result<bool, StorageError> {
         Ok(state.epoch > 0

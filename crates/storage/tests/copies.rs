@@ -3,8 +3,12 @@
 use crate::files::{text, write};
 use crate::support::{load_fixture, open};
 use quorate_base::{CommittedMark, NodeId, Prng};
-use quorate_storage::{Disk, ElectionState, MemDisk, NodeDir, QuorumStateVersion, StorageError};
+use quorate_storage::{
+    Disk, ElectionState, LogConfig, MemDisk, NodeDir, NodeDirConfig, QuorumStateVersion,
+    StorageError, open_node_dir,
+};
 use std::path::Path;
+use std::sync::Arc;
 
 /// Somebody replaces a lost disk by a copy of another controller's, and gives it the lost one's ids.
 #[test]
@@ -67,9 +71,8 @@ fn copied_vote_is_not_given_again() {
     }
 }
 
-/// The guide says to copy a directory to a new disk. A node then acknowledged records on top of files that were only in memory.
-#[test]
-fn start_makes_a_fresh_copy_durable() {
+/// Copies the files of a node like `cp`, which syncs nothing. Checks that a power cut after `start` loses none of them.
+fn assert_durable_after(start: impl Fn(&MemDisk)) {
     let original = load_fixture("4.3.0/controller-1");
     let dir = open(&original, 1).unwrap();
     dir.votes.save(&dir.election, QuorumStateVersion::V1).unwrap();
@@ -86,8 +89,45 @@ fn start_makes_a_fresh_copy_durable() {
                 copy.create(&path).unwrap().write_at(&bytes, 0).unwrap();
             }
         }
-        drop(open(&copy, 1).unwrap());
+        start(&copy);
         copy.crash_in_any_order(&mut Prng::new(seed));
         assert_eq!(state(open(&copy, 1).unwrap()), expected, "seed {seed}");
+    }
+}
+
+/// The guide says to copy a directory to a new disk. A node then acknowledged records on top of files that were only in memory.
+#[test]
+fn start_makes_a_fresh_copy_durable() {
+    assert_durable_after(|copy| drop(open(copy, 1).unwrap()));
+}
+
+#[test]
+fn failed_sync_of_a_copy_is_repeated() {
+    assert_durable_after(|copy| {
+        copy.set_failing_syncs(true);
+        open(copy, 1).unwrap_err();
+        copy.set_failing_syncs(false);
+        open(copy, 1).unwrap();
+    });
+}
+
+#[test]
+fn start_syncs_the_properties_of_other_directories() {
+    for seed in 0..20 {
+        let disk = load_fixture("4.3.0/controller-1");
+        let meta = text(&disk, "/meta.properties");
+        disk.create_dir_all(Path::new("/data")).unwrap();
+        let copy = disk.create(Path::new("/data/meta.properties")).unwrap();
+        copy.write_at(meta.as_bytes(), 0).unwrap();
+        let config = NodeDirConfig {
+            root: "/".into(),
+            other_roots: vec!["/data".into()],
+            node_id: NodeId(1),
+            cluster_id: None,
+            log: LogConfig::default(),
+        };
+        open_node_dir(Arc::new(disk.clone()), &config, &mut Prng::new(1), 0).unwrap();
+        disk.crash_in_any_order(&mut Prng::new(seed));
+        assert_eq!(text(&disk, "/data/meta.properties"), meta, "seed {seed}");
     }
 }

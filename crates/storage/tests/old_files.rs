@@ -2,7 +2,7 @@
 
 use crate::files::{text, write};
 use crate::support::{load_fixture, open};
-use quorate_base::{CommittedMark, NodeId, OffsetAndEpoch, Prng, ReplicaKey};
+use quorate_base::{CommittedMark, NodeId, OffsetAndEpoch, Prng, ReplicaKey, UnusedLog};
 use quorate_storage::{
     Disk, ElectionState, MemDisk, NodeDir, QuorumStateVersion, SnapshotVoters, StorageError,
 };
@@ -108,8 +108,32 @@ fn dynamic_voter_gets_no_second_directory_id() {
 
 #[test]
 fn log_counts_as_used_after_kafka_has_run() {
-    let unused = Some(quorate_base::UnusedLog::Recovered { from_epoch: 1 });
+    let unused = Some(UnusedLog::Recovered { from_epoch: 1 });
     let disk = handed_back(ElectionState { unused, ..Default::default() });
     disk.remove(QUORUM_STATE.as_ref()).unwrap();
     assert_eq!(open(&disk, 1).unwrap().election.unused, None);
+}
+
+/// The operator has run the tool on a copy, and puts back only a part of its result.
+#[test]
+fn part_of_a_recovery_is_refused() {
+    let id = OffsetAndEpoch { offset: 1_000_000_000, epoch: 20_000 };
+    for unused in [UnusedLog::Recovered { from_epoch: 2 }, UnusedLog::Restored] {
+        let disk = handed_back(ElectionState::default());
+        let NodeDir { snapshots, votes, committed_store, .. } = open(&disk, 1).unwrap();
+        let old_vote = text(&disk, "/quorate.vote");
+        let writer = snapshots.create(id, 0, 0, &SnapshotVoters::Static, &mut Prng::new(1));
+        writer.unwrap().finish().unwrap();
+        let state = ElectionState { epoch: id.epoch, unused: Some(unused), ..Default::default() };
+        votes.save(&state, QuorumStateVersion::V0).unwrap();
+        let only_log = disk.fork();
+        write(&only_log, "/quorate.vote", &old_vote);
+        for part in [&only_log, &disk] {
+            let opened = open(part, 1);
+            assert!(matches!(opened, Err(StorageError::MixedFiles { .. })), "{unused:?}");
+        }
+        let last_recovery = (unused != UnusedLog::Restored).then_some(id.epoch);
+        committed_store.save(CommittedMark { last_recovery, ..id.into() }).unwrap();
+        assert_eq!(open(&disk, 1).unwrap().log_end, id);
+    }
 }

@@ -277,7 +277,7 @@ fn refused_directories(config: &StorageConfig) -> Option<String> {
     if !config.log_dirs.iter().any(is_own) {
         return None;
     }
-    if let Err(failure) = crate::log_dirs::check_distinct(config) {
+    if let Err(failure) = crate::log_dirs::check(config) {
         return Some(failure.message);
     }
     match crate::storage_tool::check_start(config) {

@@ -36,7 +36,7 @@ pub fn run(args: &Parsed) -> Result<(), Failure> {
     // `meta.properties` is trimmed when it is read. The probe must ask for the id that the node will have.
     let cluster_id = quorate_config::trimmed(cluster_id);
     let config = StorageConfig::from_properties(&read_properties(Path::new(file))?)?;
-    crate::log_dirs::check_distinct(&config)?;
+    crate::log_dirs::check(&config)?;
     config.combined.iter().try_for_each(combined::check_if_new)?;
     let voters = initial_voters(args, &config)?;
     let dynamic = !matches!(voters, InitialVoters::None) || args.has("no-initial-controllers");

@@ -111,7 +111,7 @@ fn info(args: &Parsed) -> Result<(), Failure> {
     let file = args.value("config");
     let file = file.ok_or_else(|| Failure::usage("argument --config/-c is required"))?;
     let config = StorageConfig::from_properties(&read_properties(Path::new(file))?)?;
-    crate::log_dirs::check_distinct(&config)?;
+    crate::log_dirs::check(&config)?;
     let own = print_info(&config);
     let Some(node) = &config.combined else { return own };
     own.and(print_info(&StorageConfig::from_properties(&node.broker)?))
