@@ -115,6 +115,18 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     for warning in space_warnings(&plan, backup_dir) {
         outln!("WARNING: {warning}");
     }
+    for it in &plan.candidates {
+        let log = it.directory.join(quorate_storage::METADATA_DIR);
+        if let Some(real) = log.canonicalize().ok().filter(|_| log.is_symlink()) {
+            outln!(
+                "WARNING: {} is a link to {}. If this directory is a copy, it shares that log with the original. Make the copy with cp -aL",
+                log.display(),
+                real.display()
+            );
+        }
+        // The preview refuses too.
+        quorate_storage::lock_log_folder(&it.directory)?;
+    }
     let against = refusals(parsed, &plan, &probed);
     let unaccepted = !plan.may_lose.is_empty() && !parsed.has("accept-loss");
     if !against.is_empty() {

@@ -192,15 +192,52 @@ fn controller_with_a_damaged_vote_may_not_stop() {
 
 #[test]
 fn copy_of_a_directory_does_not_write_into_a_linked_log() {
+    let (original, copy) = sharing_one_log();
+    assert_refused_next_to(&copy, &original);
+}
+
+#[test]
+fn real_folder_is_not_used_next_to_its_link() {
+    let (original, copy) = sharing_one_log();
+    assert_refused_next_to(&original, &copy);
+}
+
+#[test]
+fn recovery_of_a_copy_spares_the_running_original() {
+    let (original, copy) = sharing_one_log();
+    let _server = original.start();
+    let dir = copy.dir().display().to_string();
+    let words = ["recover", &dir, "--no-probe", "--set-endpoint", "1=127.0.0.1:1", "--execute"];
+    let ended = quorate(&words);
+    ended.assert_err(3, "log of another controller");
+    ended.assert_out(3, "it shares that log with the original");
+}
+
+#[test]
+fn start_waits_for_the_lock_of_a_linked_log() {
+    let (original, copy) = sharing_one_log();
+    let ending = fs::File::open(original.dir().join("__cluster_metadata-0")).expect("a folder");
+    ending.lock().expect("locked");
+    let began = std::time::Instant::now();
+    assert!(quorate_storage::lock_log_folder(&copy.dir()).is_err());
+    assert!(began.elapsed().as_millis() >= 1_000, "a killed process releases this lock last");
+}
+
+/// Two directories of one node. The second has a link to the log of the first.
+fn sharing_one_log() -> (Node, Node) {
     let (node, copy) = (Node::standalone(1), Node::dynamic(1));
-    let (folder, disk) =
-        (node.dir().join("__cluster_metadata-0"), node.dir().with_file_name("disk"));
-    fs::rename(&folder, &disk).expect("moved");
-    std::os::unix::fs::symlink(&disk, &folder).expect("linked");
     let copied = std::process::Command::new("cp").arg("-a").args([node.dir(), copy.dir()]).status();
     assert!(copied.expect("cp runs").success());
-    let _server = node.start();
-    let mut second = copy.spawn(&[]);
+    let [folder, link] = [&node, &copy].map(|it| it.dir().join("__cluster_metadata-0"));
+    fs::remove_dir_all(&link)
+        .and_then(|()| std::os::unix::fs::symlink(folder, link))
+        .expect("linked");
+    (node, copy)
+}
+
+fn assert_refused_next_to(refused: &Node, running: &Node) {
+    let _server = running.start();
+    let mut second = refused.spawn(&[]);
     wait_for("it ends", || (!second.is_running()).then_some(()));
     let (exit_code, log) = second.end();
     assert!(exit_code == Some(3) && log.contains("log of another controller"), "{log}");

@@ -15,7 +15,7 @@ use quorate_protocol::batch::{encode_control_batch, encode_data_batch};
 use quorate_protocol::control::ControlRecord;
 use quorate_storage::{
     COMMITTED, CommittedStore, Disk, ElectionState, FileDisk, LOCK, METADATA_DIR,
-    QuorumStateVersion, StorageError, VOTE, VoteStore,
+    QuorumStateVersion, StorageError, VOTE, VoteStore, lock_log_folder,
 };
 use std::io;
 use std::path::{Path, PathBuf};
@@ -102,7 +102,7 @@ pub fn execute(
     // Lock all directories, so that no node can start on them.
     let mut locks = Vec::new();
     for it in &plan.candidates {
-        locks.push(disk.lock(&it.directory.join(LOCK))?);
+        locks.push((lock_log_folder(&it.directory)?, disk.lock(&it.directory.join(LOCK))?));
         let found = read(&it.directory);
         if found.log_end() != it.own_end || log_bytes(&found) != it.own_bytes {
             return Err(ExecuteError::Changed { directory: it.directory.clone() });
