@@ -50,7 +50,7 @@ pub use one_cluster::OneCluster;
 pub use quorate_security::names::system_hides_dns_outage;
 pub use quorum::{CONTROLLERS, DescribedQuorum, NoLeader, Quorum, host_port};
 pub use session::{BeginLogin, Session, Traffic};
-pub use stream::{Stream, addresses_of};
+pub use stream::{Stream, addresses_of, wildcard_behind};
 pub use tls::tls_fault;
 #[cfg(feature = "tokio")]
 pub use yielding::Yielding;

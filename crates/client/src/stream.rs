@@ -151,6 +151,15 @@ pub fn addresses_of(address: &str, options: &Options) -> Result<Vec<SocketAddr>,
     found.map_err(|source| ClientError::Connect { address: address.to_owned(), source })
 }
 
+/// The domain of the search list whose wildcard record has given `host:port` the addresses that were `found`, if any.
+pub fn wildcard_behind(address: &str, found: &[SocketAddr], options: &Options) -> Option<String> {
+    let host = address.rsplit_once(':')?.0.trim_matches(['[', ']']);
+    let hosts = |all: &[SocketAddr]| Vec::from_iter(all.iter().map(SocketAddr::ip));
+    quorate_security::names::wildcard_domain(host, &hosts(found), |name| {
+        hosts(&addresses_of(&format!("{name}:0"), options).unwrap_or_default())
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -11,7 +11,7 @@ use ureq::unversioned::resolver::{DefaultResolver, ResolvedSocketAddrs};
 use ureq::unversioned::transport::{DefaultConnector, NextTimeout};
 
 pub use crate::system_names::{
-    ask_system, is_name_server_failure, may_have_address, system_hides_dns_outage,
+    ask_system, is_name_server_failure, may_have_address, system_hides_dns_outage, wildcard_domain,
 };
 
 /// After this time without a response, the addresses of the last successful lookup are used.

@@ -31,13 +31,45 @@ fn hidden_outage(
         ));
     }
     // If the servers of one domain refuse, glibc asks for the bare name. A name with a final dot gets the real error.
-    let is_down = |domain: &&String| {
-        let error = ask(&format!("{name}.{domain}.")).err();
+    let outage_in = |domain: &String| match ask(&format!("{name}.{domain}.")) {
+        Err(error) if !is_name_server_failure(&error) => may_have_address(&error).then_some(error),
         // If the name exists now, the outage has just ended.
-        error.is_none_or(|it| is_name_server_failure(&it))
+        _ => Some(io::Error::other(format!("the name server for {domain} has given no answer"))),
     };
-    let domain = search_list.iter().filter(|_| !name.ends_with('.')).find(is_down)?;
-    Some(io::Error::other(format!("the name server for {domain} has given no answer")))
+    let outages = search_list.iter().filter(|_| !name.ends_with('.')).filter_map(outage_in);
+    let mut doubt = None;
+    for error in outages {
+        if is_name_server_failure(&error) {
+            return Some(error);
+        }
+        doubt = Some(error);
+    }
+    doubt
+}
+
+/// The domain of the search list whose wildcard record has given `host` one of the addresses that were `found`. The host's own zone
+/// may be down then. `ask` resolves a name, and returns nothing if that fails. Reads `/etc/resolv.conf`.
+pub fn wildcard_domain(
+    host: &str,
+    found: &[IpAddr],
+    ask: impl Fn(&str) -> Vec<IpAddr>,
+) -> Option<String> {
+    wildcard_in(system_search_list(), host, found, ask)
+}
+
+fn wildcard_in(
+    search_list: Vec<String>,
+    host: &str,
+    found: &[IpAddr],
+    ask: impl Fn(&str) -> Vec<IpAddr>,
+) -> Option<String> {
+    if host.ends_with('.') || host.parse::<IpAddr>().is_ok() {
+        return None;
+    }
+    // A wildcard does not match below a name that exists (RFC 4592), so a real host may share its address.
+    search_list.into_iter().find(|domain| {
+        ask(&format!("no-such-host.{host}.{domain}.")).iter().any(|it| found.contains(it))
+    })
 }
 
 fn system_search_list() -> Vec<String> {
@@ -115,6 +147,33 @@ mod tests {
             let is_found = outage.is_some_and(|it| is_name_server_failure(&it));
             assert_eq!(is_found, is_outage, "{name} with {resolv_conf}");
         }
+    }
+
+    #[test]
+    fn address_of_a_wildcard_is_not_the_hosts() {
+        let (proxy, own) = (IpAddr::from([10, 0, 0, 1]), IpAddr::from([10, 0, 0, 2]));
+        let ask = |name: &str| {
+            let matches = name.ends_with(".wild.test.") && !name.ends_with(".real.wild.test.");
+            Vec::from_iter(matches.then_some(proxy))
+        };
+        for (host, found, domain) in [
+            ("c1.down.test", proxy, Some("wild.test")),
+            ("c1", proxy, Some("wild.test")),
+            ("c1", own, None),
+            ("real", proxy, None),
+            ("c1.down.test.", proxy, None),
+            ("10.0.0.1", proxy, None),
+        ] {
+            let list = search_list(Some("down.test wild.test"), "", "");
+            assert_eq!(wildcard_in(list, host, &[found], ask).as_deref(), domain, "{host}");
+        }
+    }
+
+    #[test]
+    fn searched_name_without_addresses_may_have_one() {
+        let ask = |_: &str| Err(io::Error::other("No address associated with hostname"));
+        let error = hidden_outage("c1.kafka", Duration::ZERO, &["corp.test".to_owned()], ask);
+        assert!(error.is_some_and(|it| may_have_address(&it) && !is_name_server_failure(&it)));
     }
 
     #[test]

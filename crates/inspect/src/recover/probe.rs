@@ -3,12 +3,17 @@
 use quorate_base::{Epoch, NodeId};
 use quorate_client::{ClientError, Connection, LiveError, LiveLog, LiveOptions, Options, Step};
 use std::fmt;
+use std::io::ErrorKind;
+use std::net::{SocketAddr, TcpStream};
 use std::panic::resume_unwind;
 use std::time::Duration;
 
 /// A node in the same network responds within milliseconds.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(1);
+/// No service has used this port for decades.
+const UNUSED_PORT: u16 = 1;
 /// Each address may take seconds, and all of them may be down.
 const AT_ONCE: usize = 16;
 
@@ -100,14 +105,45 @@ fn without_connection(error: &ClientError) -> Answer {
 fn ask(address: &str, cluster_id: &str, client: &Options) -> Answer {
     // A dead first name server costs more than the timeout of a request.
     let resolved = quorate_client::addresses_of(address, &Options::default());
-    if let Err(error) = &resolved
-        && quorate_client::system_hides_dns_outage()
+    let found = match resolved {
+        Ok(found) => found,
+        Err(error) if quorate_client::system_hides_dns_outage() => {
+            return Answer::NotChecked(format!(
+                "{error}; with this machine's nsswitch.conf, a name server that is down looks the same"
+            ));
+        }
+        Err(error) => return without_connection(&error),
+    };
+    let answer = call(address, &found, cluster_id, client);
+    if let Answer::NoAnswer(why) | Answer::NotThisQuorum(why) = &answer
+        && let Some(domain) = quorate_client::wildcard_behind(address, &found, client)
     {
         return Answer::NotChecked(format!(
-            "{error}; with this machine's nsswitch.conf, a name server that is down looks the same"
+            "{why}; but a wildcard record in {domain} has given the name that address, and its own zone may be down"
         ));
     }
-    if let Err(error) = resolved.and_then(|_| Connection::connect(address, client.clone())) {
+    answer
+}
+
+/// Whether the machine at one of these addresses runs, although a connection has timed out. The kernel accepts connections for
+/// a frozen process only until its queue is full. It still refuses them at a port without a process.
+fn has_full_queue(error: &ClientError, found: &[SocketAddr]) -> bool {
+    let is_running = |at: &SocketAddr| {
+        let call =
+            TcpStream::connect_timeout(&SocketAddr::new(at.ip(), UNUSED_PORT), REFUSAL_TIMEOUT);
+        call.err().is_none_or(|it| it.kind() == ErrorKind::ConnectionRefused)
+    };
+    matches!(error, ClientError::Connect { source, .. } if source.kind() == ErrorKind::TimedOut)
+        && found.iter().any(is_running)
+}
+
+fn call(address: &str, found: &[SocketAddr], cluster_id: &str, client: &Options) -> Answer {
+    if let Err(error) = Connection::connect(address, client.clone()) {
+        if !error.may_be_dns_outage() && has_full_queue(&error, found) {
+            return Answer::Silent(format!(
+                "{error}; but that machine is running, so the queue of this port is full, or a firewall hides it"
+            ));
+        }
         return without_connection(&error);
     }
     let mut log = LiveLog::new(LiveOptions {
@@ -140,6 +176,16 @@ fn frozen_controller_is_silent() {
     let address = listener.local_addr().expect("bound").to_string();
     let found = probe(&[(None, address)], "cluster", &Options::default());
     assert!(matches!(found[0].answer, Answer::Silent(_)), "{found:?}");
+}
+
+#[cfg(all(test, target_os = "linux"))]
+#[test]
+fn frozen_controller_with_a_full_queue_is_silent() {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+    let address = listener.local_addr().expect("bound");
+    while TcpStream::connect_timeout(&address, CONNECT_TIMEOUT).is_ok() {}
+    let found = probe(&[(None, address.to_string())], "cluster", &Options::default());
+    assert!(matches!(&found[0].answer, Answer::Silent(why) if why.contains("queue")), "{found:?}");
 }
 
 #[cfg(test)]
