@@ -168,7 +168,10 @@ fn leader_age(quorum: &Quorum, observed: &ObservedQuorum) -> Duration {
 
 /// `host:port` of all controllers in the values of [`ADDRESSES`].
 fn addresses<'a>(values: impl Iterator<Item = &'a str>) -> Vec<String> {
-    let entries = values.flat_map(|value| value.trim_matches(['[', ']']).split(','));
+    // A broker reports some lists in brackets. An IPv6 address begins with one too.
+    let lists =
+        values.map(|it| it.strip_prefix('[').and_then(|it| it.strip_suffix(']')).unwrap_or(it));
+    let entries = lists.flat_map(|it| it.split(','));
     let addresses = entries.map(quorate_config::address::controller_address);
     let mut addresses: Vec<String> =
         addresses.filter(|it| !it.is_empty()).map(str::to_owned).collect();
@@ -183,7 +186,7 @@ mod tests {
 
     #[test]
     fn addresses_of_static_and_dynamic_quorums() {
-        let values = ["3@b:9093, 2@a:9093", "a:9093,[::1]:9093", "[]", ""];
+        let values = ["3@b:9093, 2@a:9093", "[::1]:9093,a:9093", "[]", ""];
         assert_eq!(addresses(values.into_iter()), ["[::1]:9093", "a:9093", "b:9093"]);
     }
 }
