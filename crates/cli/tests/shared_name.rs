@@ -58,7 +58,7 @@ fn wildcard_record_is_no_dead_controller() {
         r#"
 set -e
 ip link set lo up
-echo '127.0.0.9 c2 no-such-host.c2.wild.test.' > "$1"/hosts
+echo '127.0.0.9 c2 no-such-host.wild.test. no-such-host.c2.wild.test.' > "$1"/hosts
 mount --bind "$1"/hosts /etc/hosts
 cat > "$1"/config <<END
 process.roles=controller

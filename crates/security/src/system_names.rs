@@ -52,7 +52,7 @@ fn hidden_outage(
 pub fn wildcard_domain(
     host: &str,
     found: &[IpAddr],
-    ask: impl Fn(&str) -> Vec<IpAddr>,
+    ask: impl Fn(&str) -> Vec<IpAddr> + Sync,
 ) -> Option<String> {
     wildcard_in(system_search_list(), host, found, ask)
 }
@@ -61,14 +61,21 @@ fn wildcard_in(
     search_list: Vec<String>,
     host: &str,
     found: &[IpAddr],
-    ask: impl Fn(&str) -> Vec<IpAddr>,
+    ask: impl Fn(&str) -> Vec<IpAddr> + Sync,
 ) -> Option<String> {
     if host.ends_with('.') || host.parse::<IpAddr>().is_ok() {
         return None;
     }
+    let matches =
+        |name: String| ask(&format!("no-such-host.{name}.")).iter().any(|it| found.contains(it));
     // A wildcard does not match below a name that exists (RFC 4592), so a real host may share its address.
-    search_list.into_iter().find(|domain| {
-        ask(&format!("no-such-host.{host}.{domain}.")).iter().any(|it| found.contains(it))
+    let is_behind =
+        |domain: &String| matches(domain.clone()) && matches(format!("{host}.{domain}"));
+    // Each question may run into the timeout.
+    std::thread::scope(|scope| {
+        let asked =
+            Vec::from_iter(search_list.iter().map(|it| (it, scope.spawn(|| is_behind(it)))));
+        asked.into_iter().find_map(|(domain, it)| it.join().ok()?.then(|| domain.clone()))
     })
 }
 
@@ -167,6 +174,29 @@ mod tests {
             let list = search_list(Some("down.test wild.test"), "", "");
             assert_eq!(wildcard_in(list, host, &[found], ask).as_deref(), domain, "{host}");
         }
+    }
+
+    #[test]
+    fn names_below_a_host_show_no_wildcard() {
+        let own = IpAddr::from([10, 0, 0, 2]);
+        let ask = |name: &str| Vec::from_iter(name.ends_with("c1.lab.").then_some(own));
+        assert_eq!(wildcard_in(vec!["lab".to_owned()], "c1", &[own], ask), None);
+    }
+
+    #[test]
+    fn domains_are_asked_for_wildcards_at_once() {
+        let (asked, changed) = (std::sync::Mutex::new(0), std::sync::Condvar::new());
+        let is_alone = std::sync::atomic::AtomicBool::new(false);
+        let ask = |_: &str| {
+            let mut count = asked.lock().unwrap();
+            *count += 1;
+            changed.notify_all();
+            let waited = changed.wait_timeout_while(count, Duration::from_secs(30), |it| *it < 2);
+            is_alone.fetch_or(waited.unwrap().1.timed_out(), std::sync::atomic::Ordering::SeqCst);
+            Vec::new()
+        };
+        wildcard_in(search_list(Some("a b"), "", ""), "c1", &[], ask);
+        assert!(!is_alone.into_inner());
     }
 
     #[test]

@@ -125,23 +125,21 @@ fn ask(address: &str, cluster_id: &str, client: &Options) -> Answer {
     answer
 }
 
-/// Whether the machine at one of these addresses runs, although a connection has timed out. The kernel accepts connections for
-/// a frozen process only until its queue is full. It still refuses them at a port without a process.
-fn has_full_queue(error: &ClientError, found: &[SocketAddr]) -> bool {
-    let is_running = |at: &SocketAddr| {
-        let call =
-            TcpStream::connect_timeout(&SocketAddr::new(at.ip(), UNUSED_PORT), REFUSAL_TIMEOUT);
-        call.err().is_none_or(|it| it.kind() == ErrorKind::ConnectionRefused)
-    };
-    matches!(error, ClientError::Connect { source, .. } if source.kind() == ErrorKind::TimedOut)
-        && found.iter().any(is_running)
+/// Whether a connection times out, although the machine runs. The kernel accepts connections for a frozen process only until its
+/// queue is full. It still refuses them at a port without a process.
+fn has_full_queue(at: &SocketAddr) -> bool {
+    let failure = |at, timeout| TcpStream::connect_timeout(&at, timeout).err().map(|it| it.kind());
+    let elsewhere = failure(SocketAddr::new(at.ip(), UNUSED_PORT), REFUSAL_TIMEOUT);
+    elsewhere.is_none_or(|it| it == ErrorKind::ConnectionRefused)
+        && failure(*at, CONNECT_TIMEOUT) == Some(ErrorKind::TimedOut)
 }
 
 fn call(address: &str, found: &[SocketAddr], cluster_id: &str, client: &Options) -> Answer {
     if let Err(error) = Connection::connect(address, client.clone()) {
-        if !error.may_be_dns_outage() && has_full_queue(&error, found) {
+        // The error is that of only one address.
+        if matches!(error, ClientError::Connect { .. }) && found.iter().any(has_full_queue) {
             return Answer::Silent(format!(
-                "{error}; but that machine is running, so the queue of this port is full, or a firewall hides it"
+                "{error}; but a machine with that name is running and ignores this port, so its queue is full, or a firewall hides it"
             ));
         }
         return without_connection(&error);
@@ -186,6 +184,10 @@ fn frozen_controller_with_a_full_queue_is_silent() {
     while TcpStream::connect_timeout(&address, CONNECT_TIMEOUT).is_ok() {}
     let found = probe(&[(None, address.to_string())], "cluster", &Options::default());
     assert!(matches!(&found[0].answer, Answer::Silent(why) if why.contains("queue")), "{found:?}");
+    // The name has a second address, which refuses.
+    let refusing = SocketAddr::from(([127, 0, 0, 2], address.port()));
+    let answer = call(&refusing.to_string(), &[address, refusing], "cluster", &Options::default());
+    assert!(matches!(answer, Answer::Silent(_)), "{answer:?}");
 }
 
 #[cfg(test)]
