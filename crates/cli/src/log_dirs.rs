@@ -2,7 +2,10 @@
 
 use crate::failure::Failure;
 use quorate_config::StorageConfig;
-use quorate_storage::{Disk, FileDisk, META_PROPERTIES, METADATA_DIR, parse_segment_file_name};
+use quorate_storage::{
+    Disk, FileDisk, META_PROPERTIES, METADATA_DIR, parse_segment_file_name,
+    parse_snapshot_file_name,
+};
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -18,14 +21,16 @@ pub fn check(config: &StorageConfig) -> Result<(), Failure> {
 
 /// Refuses the folder of a log. It looks unformatted, so `format` would begin an empty quorum in it.
 fn check_not_the_log(dir: &Path) -> Result<(), Failure> {
-    let is_of_log = |name: &String| parse_segment_file_name(name).is_some();
+    let is_of_log = |name: &String| {
+        parse_segment_file_name(name).is_some() || parse_snapshot_file_name(name).is_some()
+    };
     if dir.join(META_PROPERTIES).exists()
         || !FileDisk.list(dir).is_ok_and(|it| it.iter().any(is_of_log))
     {
         return Ok(());
     }
     Err(Failure::usage(format!(
-        "{} has segments, so it is the folder of a log. In log.dirs and metadata.log.dir, name the directory that contains \
+        "{} has segments or snapshots, so it is the folder of a log. In log.dirs and metadata.log.dir, name the directory that contains \
          {METADATA_DIR} and {META_PROPERTIES}. Do not format anything",
         dir.display()
     )))

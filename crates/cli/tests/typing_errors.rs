@@ -146,5 +146,7 @@ fn folder_of_the_log_is_not_formatted() {
     fs::write(node.file(), format!("{text}\nlog.dirs={}\n", folder.display())).unwrap();
     quorate(&["storage", "format", "-t", "cluster-A", "-c", &node.file(), "--standalone"])
         .assert_err(2, "is the folder of a log");
+    // A restored log has no segment yet.
+    fs::remove_file(folder.join("00000000000000000000.log")).unwrap();
     quorate(&["server", &node.file()]).assert_err(2, "is the folder of a log");
 }
