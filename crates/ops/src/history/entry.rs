@@ -117,8 +117,10 @@ impl Filter {
         let (is_only_request, count) = (entry.changes.is_empty(), requested(&entry.changes));
         if let Some(topic) = &self.topic {
             let by_partition = text("api").is_some_and(|it| NAME_PARTITIONS.contains(&it));
-            let spoken_of =
-                is_only_request && asked.is_some_and(|it| mentions(it, topic, by_partition));
+            // The other fields describe the sender, whose client id may be the name of its topic.
+            let parts = asked.and_then(Value::as_object).into_iter().flatten();
+            let mut parts = parts.filter(|(name, it)| !it.is_string() && *name != "forwardedBy");
+            let spoken_of = is_only_request && parts.any(|it| mentions(it.1, topic, by_partition));
             entry.changes.retain(|it| it.topic.as_ref() == Some(topic));
             if entry.changes.is_empty() && !spoken_of {
                 return None;
@@ -521,7 +523,8 @@ mod tests {
         assert!(refused.apply(entry(asked(), &[])).is_some());
         let orders = Filter { topic: Some("orders".to_owned()), ..Filter::default() };
         for (api, expected) in [("DeleteTopics", false), ("ElectLeaders", true)] {
-            let line = json!({ "api": api, "results": [{ "item": "orders-2" }] });
+            let line =
+                json!({ "api": api, "clientId": "orders", "results": [{ "item": "orders-2" }] });
             assert_eq!(orders.apply(entry(line, &[])).is_some(), expected, "{api}");
         }
     }
