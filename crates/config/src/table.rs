@@ -128,6 +128,12 @@ pub fn meant(name: &str) -> Option<&'static str> {
     (typos <= TYPOS_MAX).then_some(meant)
 }
 
+/// The same for the part of a name after `listener.name.NAME.` and a SASL mechanism. Plugins have other names there.
+pub fn meant_for_listener(name: &str) -> Option<&'static str> {
+    let rest = name.strip_prefix("listener.name.").filter(|_| find_prefixed(name).is_none())?;
+    rest.match_indices('.').find_map(|(at, _)| meant(rest.get(at + 1..)?))
+}
+
 /// The setting with this name, if it is Quorate's own and can change at run time. Brokers do not know these, so the controller
 /// checks their values.
 pub fn find_own_dynamic(name: &str) -> Option<&'static Setting> {

@@ -302,7 +302,12 @@ impl MechanismSettings {
                 None
             }
         });
-        for class in ["sasl.server.callback.handler.class", "sasl.login.class"] {
+        let of_tokens =
+            ["sasl.oauthbearer.jwt.validator.class", "sasl.oauthbearer.jwt.retriever.class"];
+        let of_tokens = of_tokens.into_iter().filter(|_| mechanism == Mechanism::OauthBearer);
+        for class in
+            ["sasl.server.callback.handler.class", "sasl.login.class"].into_iter().chain(of_tokens)
+        {
             if own(class).is_some_and(|name| is_foreign(&name)) {
                 wrong(class, NO_JAVA.to_owned());
             }

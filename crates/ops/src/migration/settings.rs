@@ -224,6 +224,22 @@ mod tests {
     }
 
     #[test]
+    fn class_that_checks_tokens_is_refused() {
+        let findings = checked(
+            "listener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT\nsasl.enabled.mechanisms=OAUTHBEARER\n\
+             listener.name.controller.oauthbearer.sasl.oauthbearer.jwt.validator.class=a.B",
+        );
+        assert!(findings.text().contains("jwt.validator.class of listener"), "{findings:?}");
+    }
+
+    #[test]
+    fn typing_error_after_a_listener_is_named() {
+        let text = checked("listener.name.controller.ssl.client.auht=required").text();
+        assert!(text.contains("did you mean ssl.client.auth?"), "{text}");
+        assert!(!checked("listener.name.controller.of.a.plugin=1").text().contains("neither"));
+    }
+
+    #[test]
     fn file_changed_since_the_start_is_reported() {
         let properties = Properties::parse(GOOD.as_bytes(), "f").unwrap();
         let running = |key: &str, value: &str| {
