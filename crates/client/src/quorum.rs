@@ -21,6 +21,8 @@ pub const CONTROLLERS: i8 = 2;
 pub(crate) const DIRECT_METADATA_VERSION: i16 = 15;
 /// 3.0-IV1. Kafka 3.9 names this level until it has read its metadata.
 const UNREAD_METADATA_VERSION: i16 = 1;
+/// 3.3-IV3. Kafka 4 does the same with this level, but a cluster can really have it.
+const UNREAD_IN_KAFKA_4: i16 = 7;
 
 /// The controllers of a cluster, and a deadline for all requests to them.
 #[derive(Clone, Debug)]
@@ -264,10 +266,8 @@ impl Quorum {
 
 /// Why a controller cannot describe its cluster. Without a leader it does not read its log.
 fn why_without_metadata(admin: &mut Admin) -> ClientError {
-    if admin.connection().metadata_version() > Some(UNREAD_METADATA_VERSION) {
-        let why = "the quorum may work, but this command needs metadata.version 3.7 or later. Raise it through a broker: \
-                   kafka-features.sh --bootstrap-server BROKER upgrade --metadata 3.7";
-        return ClientError::Unexpected(why.to_owned());
+    if let Some(why) = why_level_is_low(admin.connection().metadata_version()) {
+        return ClientError::Unexpected(why);
     }
     ClientError::Unexpected(match describe_quorum(admin) {
         Ok((quorum, _)) if quorum.high_watermark < 0 => format!(
@@ -278,6 +278,27 @@ fn why_without_metadata(admin: &mut Admin) -> ClientError {
             .to_owned(),
         Err(error) => return error,
     })
+}
+
+/// `None` if the controller has not read its metadata.
+fn why_level_is_low(level: Option<i16>) -> Option<String> {
+    let remedy = "this command needs metadata.version 3.7 or later. Raise it through a broker: kafka-features.sh --bootstrap-server \
+                  BROKER upgrade --metadata 3.7";
+    match level.filter(|it| *it > UNREAD_METADATA_VERSION)? {
+        UNREAD_IN_KAFKA_4 => Some(format!(
+            "it reports metadata.version 3.3, as Kafka's controller does until it has found a leader. Start the other controllers. \
+             Only if the cluster really has that version: {remedy}"
+        )),
+        _ => Some(format!("the quorum may work, but {remedy}")),
+    }
+}
+
+#[cfg(test)]
+#[test]
+fn kafka_without_a_leader_is_no_old_quorum() {
+    assert!(why_level_is_low(Some(7)).is_some_and(|it| it.contains("Start the other controllers")));
+    assert!(why_level_is_low(Some(8)).is_some_and(|it| it.contains("may work")));
+    assert_eq!(why_level_is_low(Some(1)), None);
 }
 
 fn describe_quorum(admin: &mut Admin) -> Result<(PartitionData, Vec<Node>), ClientError> {
