@@ -46,7 +46,7 @@ fn controllers_that_log_in_by_scram_elect_and_elect_again() {
     controllers.iter().for_each(Controller::await_ready);
     let leads = |at: &usize| metric(&controllers[*at], "quorate_active") == Some(1.0);
     let first = wait_for("one leads", || (0..3).find(leads));
-    // The way back is open, although the controllers do not show their passwords.
+    // Only SCRAM closes the way back. That the controllers do not show their passwords is no obstacle.
     let client = controllers[0].node.file() + ".client";
     let login = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-512\n\
                  sasl.jaas.config=M required username=\"controller\" password=\"the-secret\";";
@@ -55,6 +55,7 @@ fn controllers_that_log_in_by_scram_elect_and_elect_again() {
     let plan =
         quorate(&["migrate", "plan", "--to-kafka", "-b", address, "--command-config", &client]);
     assert!(plan.out.contains("3 of them go") && !plan.out.contains("would not start"), "{plan:?}");
+    plan.assert_out(3, "KAFKA-15513");
     servers[first].take().expect("runs").signal("KILL");
     let others: Vec<usize> = (0..3).filter(|at| *at != first).collect();
     wait_for("another one leads", || others.iter().copied().find(leads));

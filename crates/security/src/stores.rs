@@ -164,7 +164,12 @@ fn pem_keys(
 
 fn decrypt(der: &[u8], password: &Secret) -> Result<PrivateKeyDer<'static>, String> {
     let info = EncryptedPrivateKeyInfoRef::try_from(der)
-        .map_err(|error| format!("its encrypted key cannot be read: {error}"))?;
+        .map_err(|error| {
+        format!(
+            "its encrypted key cannot be read: {error}. Only PBES2 is supported, and Kafka on Java 17 reads only older schemes. A \
+             PKCS12 store works with both"
+        )
+    })?;
     let key = info
         .decrypt(password.reveal())
         .map_err(|error| format!("its key does not open with ssl.key.password: {error}"))?;

@@ -119,7 +119,8 @@ impl Risks {
         self.current_user().filter(|it| !authorizer.may_be_controller(it))
     }
 
-    fn current_user(&self) -> Option<Principal> {
+    /// The user as which this node calls the others, if that is known. Without an authorizer, it usually is not.
+    pub fn current_user(&self) -> Option<Principal> {
         let of_token = || {
             let subject = self.login.token()?.claim(&self.subject_claim)?;
             Some(Principal::user(quorate_config::trimmed(&subject)))

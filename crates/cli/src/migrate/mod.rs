@@ -2,6 +2,7 @@
 
 mod directories;
 mod plan;
+mod stores;
 
 use crate::args::{Parsed, bootstrap, command_config, flag, json, repeated, timeout};
 use crate::failure::Failure;

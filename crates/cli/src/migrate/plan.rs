@@ -1,6 +1,7 @@
 //! `quorate migrate plan`: collects what a plan is made from, and prints it.
 
 use super::directories::directories;
+use super::stores::unreadable_for_kafka;
 use crate::args::Parsed;
 use crate::failure::Failure;
 use crate::quorum::leader::quorum_of;
@@ -38,14 +39,19 @@ pub fn run(args: &Parsed) -> Result<(), Failure> {
         }
         Err(error) => ReadMetadata::Unreadable(error.to_string()),
     };
+    let to_kafka = args.has("to-kafka");
     for file in &mut files {
-        if let (Some(config), ReadMetadata::Complete(image)) = (&file.config, &metadata) {
-            let risks =
-                Risks::of_file(config).find(image, first_certificate_expires(config), wall_ms());
-            file.risks.extend(risks.into_iter().map(|(_, text)| text));
+        let Some(config) = &file.config else { continue };
+        let risks = Risks::of_file(config);
+        file.user = risks.current_user().map(|it| it.to_string());
+        if let ReadMetadata::Complete(image) = &metadata {
+            let found = risks.find(image, first_certificate_expires(config), wall_ms());
+            file.risks.extend(found.into_iter().map(|(_, text)| text));
+        }
+        if to_kafka {
+            file.unreadable_for_kafka = unreadable_for_kafka(config);
         }
     }
-    let to_kafka = args.has("to-kafka");
     for file in files.iter_mut().filter(|it| !to_kafka && it.is_formatted()) {
         file.failed_trial =
             file.config.clone().and_then(|it| TrialStart::open(it, &observed).err());

@@ -1,6 +1,7 @@
 //! Plans a migration of a running quorum from Kafka's controllers to Quorate, or back: the steps, and what could go wrong.
 
 mod directory_checks;
+mod kafka_checks;
 mod metadata_checks;
 mod quorum_checks;
 mod settings;
@@ -48,6 +49,10 @@ pub struct NodeFile {
     pub risks: Vec<String>,
     /// Why a trial of its key stores and ports has failed on this machine.
     pub failed_trial: Option<String>,
+    /// The principal as which it calls the other controllers, if this machine can tell, such as `User:controller`.
+    pub user: Option<String>,
+    /// Why Kafka cannot read its key stores.
+    pub unreadable_for_kafka: Vec<String>,
 }
 
 impl NodeFile {
@@ -71,6 +76,8 @@ impl NodeFile {
             directories: BTreeMap::new(),
             risks: Vec::new(),
             failed_trial: None,
+            user: None,
+            unreadable_for_kafka: Vec::new(),
         })
     }
 
@@ -146,9 +153,17 @@ pub fn plan(request: Request<'_>) -> Plan {
             findings.add(Refusal, &format!("node {}", file.id), text);
         }
         check_file(observed, file, &mut findings);
+        if to_kafka {
+            kafka_checks::check(
+                &file.properties,
+                Some(file),
+                &format!("node {}", file.id),
+                &mut findings,
+            );
+        }
     }
     if files.is_empty() {
-        check_running(observed, &old, &mut findings);
+        check_running(observed, &old, to_kafka, &mut findings);
     }
     let addresses = observed.controllers.values().map(|it| it.address.clone());
     // The last steps come after the old nodes have stopped.
@@ -174,10 +189,7 @@ fn to_replace(
     to_kafka: bool,
     findings: &mut Findings,
 ) -> Vec<NodeId> {
-    let (from, to) = match to_kafka {
-        true => (Program::Quorate, Program::Kafka),
-        false => (Program::Kafka, Program::Quorate),
-    };
+    let to = if to_kafka { Program::Kafka } else { Program::Quorate };
     let mut all: Vec<NodeId> = observed.voters.keys().copied().collect();
     all.sort_by_key(|id| (*id == observed.leader_id, *id));
     for id in all.iter().filter(|id| observed.program(**id) == to) {
@@ -187,7 +199,8 @@ fn to_replace(
         let is_named = |id: &NodeId| of_voters.iter().any(|file| file.id == *id);
         all.retain(|id| is_named(id) && observed.program(*id) != to);
     } else {
-        all.retain(|id| observed.program(*id) == from);
+        // A voter whose program is unknown may still need its steps.
+        all.retain(|id| observed.program(*id) != to);
     }
     all
 }
@@ -297,17 +310,33 @@ fn check_voters(
 }
 
 /// Without files, the settings that the running nodes report are checked.
-fn check_running(observed: &ObservedQuorum, old: &[NodeId], findings: &mut Findings) {
+fn check_running(
+    observed: &ObservedQuorum,
+    old: &[NodeId],
+    to_kafka: bool,
+    findings: &mut Findings,
+) {
     for id in old {
         let subject = format!("node {id}");
         let name = format!("{subject} as it runs");
         let reported = observed.info(*id).and_then(|info| settings::as_properties(info, &name));
         let Some(reported) = reported else { continue };
         settings::check(&reported, false, &subject, findings);
+        if to_kafka {
+            kafka_checks::check(&reported, None, &subject, findings);
+        }
         findings.add(
             Note,
             &subject,
             "only the settings that the running node reports were checked, without secrets. Pass --config to check its file and directory too",
         );
     }
+}
+
+#[cfg(test)]
+#[test]
+fn voter_with_an_unknown_program_is_not_done() {
+    let observed = crate::quorum::tests::quorum(&[(NodeId(1), Some(0))]);
+    let old = to_replace(&observed, &[], Method::InPlace, true, &mut Findings::default());
+    assert_eq!(old, [NodeId(1)]);
 }

@@ -165,8 +165,8 @@ fn check_programs(
             findings.add(
                 Warning,
                 &subject,
-                "it does not show its settings (DESCRIBE_CONFIGS on the cluster is needed); give \
-                 its file by --config",
+                "it does not show its settings (DESCRIBE_CONFIGS on the cluster is needed), so it \
+                 may run either program. Give its file by --config",
             );
         }
         let newest = info.supported.get(Feature::MetadataVersion.name()).map(|(_, max)| *max);

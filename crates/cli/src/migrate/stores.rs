@@ -1,0 +1,52 @@
+//! Finds the PEM key stores that Quorate reads, and Kafka does not. Source: Kafka 4.3 on Java 17, with RSA keys.
+
+use quorate_config::ServerConfig;
+use quorate_config::connection::TlsSettings;
+use quorate_security::stores::{StoreKind, StoreSource, load_keys};
+
+/// The reason and the remedy for each such listener. A file that this machine cannot read is not checked.
+pub fn unreadable_for_kafka(config: &ServerConfig) -> Vec<String> {
+    let listeners = config.security.listeners.iter();
+    let found = listeners.filter_map(|(name, it)| Some((name, obstacle(it.tls.as_ref()?)?)));
+    let text =
+        |(name, why)| format!("Kafka would not start with the key store of listener {name}: {why}");
+    found.map(text).collect()
+}
+
+fn obstacle(tls: &TlsSettings) -> Option<&'static str> {
+    let source = tls.keys.as_ref()?;
+    let pem = match source {
+        StoreSource::File { kind: StoreKind::Pem, password: Some(_), .. } => {
+            return Some("it allows no ssl.keystore.password for PEM. Remove that setting");
+        }
+        StoreSource::File { kind: StoreKind::Pem, path, .. } => {
+            std::fs::read_to_string(path).ok()?
+        }
+        StoreSource::File { .. } => return None,
+        StoreSource::Inline { key, .. } => key.as_ref()?.reveal().to_owned(),
+    };
+    if pem.contains("BEGIN RSA PRIVATE KEY") || pem.contains("BEGIN EC PRIVATE KEY") {
+        return Some(
+            "it reads only PKCS#8 keys. Convert the key with openssl pkcs8 -topk8 -nocrypt",
+        );
+    }
+    let has_pbes2 = pem.contains("BEGIN ENCRYPTED PRIVATE KEY")
+        && load_keys(source, tls.key_password.as_ref()).is_ok();
+    has_pbes2.then_some("on Java 17, it cannot decrypt this kind of key (PBES2). Use a PKCS12 store, which works with both")
+}
+
+#[cfg(test)]
+#[test]
+fn keys_that_only_quorate_reads_are_named() {
+    let of = |label: &str, more: (&str, &str)| {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(&file, format!("-----BEGIN {label}-----")).expect("written");
+        let path = file.path().display().to_string();
+        let settings = [("ssl.keystore.type", "PEM"), ("ssl.keystore.location", &path), more];
+        let get = |key: &str| settings.iter().find(|it| it.0 == key).map(|it| it.1.to_owned());
+        obstacle(&TlsSettings::read(&get, &mut Vec::new()))
+    };
+    assert_eq!(of("PRIVATE KEY", ("", "")), None);
+    assert!(of("RSA PRIVATE KEY", ("", "")).is_some_and(|it| it.contains("PKCS#8")));
+    assert!(of("PRIVATE KEY", ("ssl.keystore.password", "x")).is_some());
+}
