@@ -86,3 +86,9 @@ fn empty_founder_joins_no_other_quorum() {
 fn voter_that_met_a_mistaken_restore_can_be_replaced() {
     assert_passes_with_mistakes(512_752);
 }
+
+/// An empty voter of another static quorum fetches the cluster's log at a wrong address. Its own voters then elect it.
+#[test]
+fn misled_voters_keep_the_files_of_their_logs() {
+    assert_passes_with_mistakes(712_302);
+}

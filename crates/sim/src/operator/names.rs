@@ -31,7 +31,7 @@ impl World {
             self.add_stranger(*id, setup, &members);
             self.schedule_in(Duration::from_millis(1), SimEvent::Boot { node: *id });
         }
-        self.invariants.found(&OTHERS, None);
+        self.invariants.found_cluster(&OTHERS);
     }
 
     /// A voter's name resolves to the other cluster, or a name in the other cluster resolves to this one, or the
