@@ -41,7 +41,7 @@ pub fn command() -> Command {
             option(
                 "checkpoint-dir",
                 "DIR",
-                "Also compare the checkpoints in this directory: a controller's __cluster_metadata-0 on this machine, or copies",
+                "Also compare the checkpoints in this directory: a controller's log directory or its __cluster_metadata-0 on this machine, or copies",
             ),
             option(
                 "compare-with",
@@ -124,7 +124,7 @@ impl Session {
             until,
             stop,
             report_file: args.value("report").map(PathBuf::from),
-            checkpoint_dir: args.value("checkpoint-dir").map(PathBuf::from),
+            checkpoint_dir: args.value("checkpoint-dir").map(folder_of_checkpoints),
             second: args.value("compare-with").map(second_node::SecondNode::new),
             report,
         })
@@ -206,4 +206,21 @@ impl Session {
             Failure::failed(format!("cannot write the report {}: {error}", file.display()))
         })
     }
+}
+
+/// The other tools take a log directory, so this option does too.
+fn folder_of_checkpoints(given: &str) -> PathBuf {
+    let inside = PathBuf::from(given).join(quorate_storage::METADATA_DIR);
+    if inside.is_dir() { inside } else { given.into() }
+}
+
+#[cfg(test)]
+#[test]
+fn log_directory_stands_for_its_checkpoints() {
+    let root = tempfile::tempdir().expect("a directory");
+    let (given, inside) =
+        (root.path().to_str().expect("text"), root.path().join(quorate_storage::METADATA_DIR));
+    assert_eq!(folder_of_checkpoints(given), root.path());
+    std::fs::create_dir(&inside).expect("created");
+    assert_eq!(folder_of_checkpoints(given), inside);
 }
