@@ -87,8 +87,7 @@ fn tokens(text: &str) -> Result<Vec<Word>, JaasError> {
                 loop {
                     match chars.next().ok_or(JaasError("a quotation mark is not closed"))? {
                         end if end == c => break,
-                        '\\' => value
-                            .push(chars.next().ok_or(JaasError("a quotation mark is not closed"))?),
+                        '\\' => value.extend(unescaped(&mut chars)),
                         other => value.push(other),
                     }
                 }
@@ -107,9 +106,32 @@ fn tokens(text: &str) -> Result<Vec<Word>, JaasError> {
     Ok(words)
 }
 
+/// Reads what follows a backslash in quotes, like Java's `StreamTokenizer`. `None` at the end of the text.
+fn unescaped(chars: &mut std::iter::Peekable<std::str::Chars<'_>>) -> Option<char> {
+    let first = chars.next()?;
+    let Some(mut code) = first.to_digit(8) else {
+        let named =
+            "abfnrtv".chars().zip("\x07\x08\x0c\n\r\t\x0b".chars()).find(|it| it.0 == first);
+        return Some(named.map_or(first, |it| it.1));
+    };
+    // An octal code ends before it would exceed one byte.
+    for _ in 0..if code <= 3 { 2 } else { 1 } {
+        if let Some(digit) = chars.next_if(|it| it.is_digit(8)) {
+            code = code * 8 + digit.to_digit(8)?;
+        }
+    }
+    char::from_u32(code)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn escapes_are_those_of_java() {
+        let jaas = Jaas::parse(r#"M required p="\t\v\x\\\1011\477\8\7z";"#).unwrap();
+        assert_eq!(jaas.option("p").unwrap().reveal(), "\t\x0bx\\A1'78\x07z");
+    }
 
     #[test]
     fn options_are_read_with_their_quotes_and_escapes() {
