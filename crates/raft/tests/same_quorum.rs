@@ -516,3 +516,16 @@ fn leader_proves_its_identity_again_after_any_failed_call() {
         assert!(fetched_around(7, failure).contains(&50));
     }
 }
+
+/// The node has saved the voters of one quorum, and died before its first record. Its next leader is of another quorum.
+#[test]
+fn empty_log_forgets_the_voters_of_another_quorum() {
+    let log = LogSummary { start: 0, end: at(0, 0), epoch_starts: Vec::new() };
+    let known_voters = vec![on_disk(2, 22), on_disk(3, 33)];
+    let setup = Setup { log, committed: Some(at(0, 0)), known_voters, ..Setup::default() };
+    let (mut one, _) = Setup { state: Some(epoch(4)), ..setup }.start();
+    one.ignores_describe = true;
+    takes_snapshot(&mut one, &[on_disk(2, 222), on_disk(3, 333)]);
+    let knows = |disk| one.saved_mark.voters.contains(&on_disk(2, disk));
+    assert_eq!([22, 222].map(knows), [false, true]);
+}

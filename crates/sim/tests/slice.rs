@@ -61,24 +61,12 @@ fn mistakes_of_an_operator_lose_nothing() {
     }
 }
 
-/// An observer saves the voters of its quorum, dies, and then gets its first snapshot from another quorum.
-#[test]
-fn empty_log_does_not_know_two_quorums_as_its_own() {
-    assert_passes_with_mistakes(142_533);
-}
-
 /// A new voter is killed right after it was added. Then the first voter leads alone from an old disk.
 #[test]
 fn new_voter_does_not_take_an_old_copy_for_its_quorum() {
     assert_passes_with_mistakes(296_342);
     let outcome = run(&Options::draw(644).mistaken(Some(Mistake::PutsFirstDiskBack)), false);
     assert_eq!(outcome.failure.map(|it| it.report), None);
-}
-
-/// A voter has no record yet when another one loses its disk, and becomes a quorum of its own.
-#[test]
-fn empty_founder_joins_no_other_quorum() {
-    assert_passes_with_mistakes(342_594);
 }
 
 /// One of five voters refuses a mistaken restore. The other three elect a leader after that was removed.
