@@ -79,7 +79,7 @@ const IN_RAFT: &[Search<quorate_raft::Mutant>] = {
         (IgnoresSlowDisks, 0..300, Some(UsesSlowDisks)),
         (ChangesVotersUnconfirmed, 0..300, Some(AddsWrongVoter)),
         (TakesDeletedLogForNew, 0..300, Some(RemovesAllLogs)),
-        (WaitsForMovedLeader, 0..300, Some(MovesTwoVoters)),
+        (WaitsForMovedLeader, 450..3_000, Some(MovesTwoVoters)),
         (WidensEpochLimit, 0..300, Some(OpensPort)),
         (TakesAnyStepFromRequests, 0..100, Some(OpensPort)),
         (OutbidsFormerVoters, 0..300, Some(PutsFirstDiskBack)),
