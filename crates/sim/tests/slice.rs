@@ -80,3 +80,9 @@ fn voter_that_met_a_mistaken_restore_can_be_replaced() {
 fn misled_voters_keep_the_files_of_their_logs() {
     assert_passes_with_mistakes(712_302);
 }
+
+/// A voter votes for a node that does not exist, loses its vote files, and reaches that epoch again.
+#[test]
+fn lost_vote_for_nobody_binds_no_voter() {
+    assert_passes_with_mistakes(727_950);
+}

@@ -3,6 +3,7 @@
 //! Source: Raft §5.2 ("each server will vote for at most one candidate in a given term"); KIP-595
 //! "Vote"; KIP-853 for the directory id, which makes a replaced disk another voter.
 
+use crate::world::NOBODY;
 use quorate_base::{Epoch, NodeId, Uuid};
 use std::collections::BTreeMap;
 
@@ -14,9 +15,11 @@ pub struct Votes {
 
 impl Votes {
     /// The vote files of a node were removed while it was down. Its candidacies ended with its process, so a vote for
-    /// itself that no other node has heard of no longer binds it.
+    /// itself that no other node has heard of no longer binds it. Nor does a vote for a node that does not exist: no voter
+    /// knows that epoch, and nobody can win with it.
     pub fn files_lost(&mut self, id: NodeId) {
-        self.given.retain(|(voter, _, _), candidate| *voter != id || *candidate != id);
+        self.given
+            .retain(|(voter, _, _), candidate| *voter != id || ![id, NOBODY].contains(candidate));
     }
 
     /// A vote is saved. That happens before it is sent.

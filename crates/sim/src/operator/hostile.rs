@@ -2,7 +2,7 @@
 //! leads or resigns, and fetches in the name of voters, as if they had all records.
 
 use crate::options::pick;
-use crate::world::{INTRUDER, OPERATOR, PORT, World, cluster_id, host_name};
+use crate::world::{INTRUDER, NOBODY, OPERATOR, PORT, World, cluster_id, host_name};
 use quorate_base::{Attempt, Epoch, NodeId, OffsetAndEpoch, RECOVERY_EPOCH_GAP, Uuid, epoch_limit};
 use quorate_protocol::AnyRequest;
 use quorate_protocol::messages::{
@@ -12,8 +12,6 @@ use quorate_protocol::messages::{
 };
 use std::time::Duration;
 
-/// A node that does not exist.
-const NOBODY: NodeId = NodeId(77);
 /// The name of the hostile machine.
 pub(super) const HOSTILE_HOST: &str = "hostile";
 const TOPIC: &str = "__cluster_metadata";

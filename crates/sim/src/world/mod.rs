@@ -30,6 +30,8 @@ pub const CLUSTER: &str = "Kb3vZ0aYTnWq1g7cQ2m5xA";
 pub const OPERATOR: NodeId = NodeId(301);
 /// The id of a hostile machine that goes on after the faults have ended.
 pub const INTRUDER: NodeId = NodeId(302);
+/// A node that does not exist. Only hostile requests name it.
+pub const NOBODY: NodeId = NodeId(77);
 /// Where every controller listens.
 pub const PORT: u16 = 9093;
 /// The wall clock when a run begins. Before 2025, the limit for epochs does not grow, and a recovery does not depend on the time.
