@@ -129,7 +129,8 @@ fn unmounted_volume_leaves_no_clone() {
     }
 }
 
-fn run(script: &str) -> String {
+/// Like [`run_isolated`], after an only voter was formatted with `$1/config` and `$1/log`.
+pub fn run(script: &str) -> String {
     run_isolated(&[SETUP, script].concat())
 }
 

@@ -54,21 +54,10 @@ fn tools_ask_each_address() {
 /// A file of hosts takes the place of DNS. The voter's own zone is down, and a wildcard leads each name to a machine without a controller.
 #[test]
 fn wildcard_record_is_no_dead_controller() {
-    let said = run_isolated(
+    let said = crate::full_disk::run(
         r#"
-set -e
-ip link set lo up
 echo '127.0.0.9 c2 no-such-host.wild.test. no-such-host.c2.wild.test.' > "$1"/hosts
 mount --bind "$1"/hosts /etc/hosts
-cat > "$1"/config <<END
-process.roles=controller
-node.id=1
-listeners=CONTROLLER://127.0.0.1:9093
-controller.listener.names=CONTROLLER
-controller.quorum.bootstrap.servers=127.0.0.1:9093
-log.dirs=$1/log
-END
-"$0" storage format -t cluster-A -c "$1"/config --standalone
 "$0" server "$1"/config 2> /dev/null &
 until "$0" status -b 127.0.0.1:9093; do kill -0 $!; done
 kill $!; wait $! || true
