@@ -355,6 +355,9 @@ impl AsFollower<'_> {
         }
         self.passes_mut().note_recognized(leader, epoch, &partition.unknown_tags);
         self.note_needed_pass(cx, &partition.unknown_tags);
+        if self.waits_for_leaders_call(cx) {
+            return self.peers_mut().failed(&call.to, cx.now.time);
+        }
         match self.apply_fetch_response(cx, partition) {
             Ok(is_followed) => {
                 if is_followed {

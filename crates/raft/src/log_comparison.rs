@@ -141,14 +141,15 @@ impl AsFollower<'_> {
         }
         // A leader that offered a snapshot instead has deleted that part of its log.
         let batch = self.log.last_batch_until(until).filter(|_| !state.snapshot_offered);
-        let is_doubted = state.is_doubted || state.last_recovery.is_some();
+        let is_doubted =
+            state.is_doubted || state.last_recovery.is_some() && self.is_empty_founder();
         match batch {
             Some(batch) => Comparison::Batch(batch),
             None if state.leader_is_known_voter => Comparison::Done,
             None if self.has_records_to_lose() || self.does_not_expect(state.leader) => {
                 Comparison::Identity
             }
-            None if is_doubted && self.is_empty_founder() => Comparison::Identity,
+            None if is_doubted => Comparison::Identity,
             None => Comparison::Done,
         }
     }

@@ -128,6 +128,8 @@ pub enum Mutant {
     HurriesOnSlowDisks,
     /// A follower leaves its leader if the response to an earlier fetch arrives while it compares logs.
     MisreadsEarlierFetch,
+    /// An empty voter of a static quorum copies from a leader that has never called it.
+    CopiesFromStranger,
     /// In the node, not in raft: a leader that resigns treats its uncommitted decisions as committed.
     StaleImageAfterResigning,
 }

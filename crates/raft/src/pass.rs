@@ -148,6 +148,11 @@ impl Passes {
         self.recognized_by(leader, epoch).is_some_and(|it| Pass::read(request) != Some(it))
     }
 
+    /// Whether this leader has called this voter, and has then recognized its pass.
+    pub fn is_called_by(&self, leader: NodeId, epoch: Epoch) -> bool {
+        self.recognized_by(leader, epoch).is_some()
+    }
+
     fn recognized_by(&self, leader: NodeId, epoch: Epoch) -> Option<Pass> {
         let received = self.received.filter(|it| (it.leader, it.epoch) == (leader, epoch));
         received.filter(|it| it.is_recognized).map(|it| it.pass)

@@ -116,6 +116,8 @@ pub(crate) struct Follower {
     pub was_identified: bool,
     /// The leader has responded to the question for its voters' directories.
     pub has_named_voters: bool,
+    /// Since when this voter of a static quorum has known that the leader does not know its directory (`founder.rs`).
+    pub unknown_to_leader_since: Option<Time>,
     /// The leader's log may not be that of the quorum that this replica has founded (`founder.rs`).
     pub is_doubted: bool,
     /// When the leader's log was last recovered, if it was asked (`recovered_quorum.rs`).

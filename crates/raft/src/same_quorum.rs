@@ -124,6 +124,15 @@ impl Raft {
         let expected = self.expected_voters();
         let voters: Vec<NodeId> = described.current_voters.iter().map(|it| key_of(it).id).collect();
         let named = named_voters(described);
+        let is_static = described.current_voters.iter().all(|it| it.replica_directory_id.is_zero());
+        if is_static && self.is_empty_initial_voter() {
+            return Some(format!(
+                "node {} leads a static quorum with the same cluster id, but this node was formatted as a voter of a dynamic one. This \
+                 node copies nothing from it. Check where the names of its voters lead. If that quorum is the right one, give this node \
+                 its controller.quorum.voters, and run `quorate quorum replace-controller` here",
+                described.leader_id
+            ));
+        }
         let shares = match self.is_empty_founder() {
             true => self.may_have_founded(&voters, named.keys()),
             false => voters.iter().chain(named.0.keys()).any(|id| expected.contains(id)),
@@ -313,6 +322,7 @@ impl AsFollower<'_> {
             return;
         }
         self.static_lists_mut().note_described(partition);
+        self.note_own_directory(cx, partition);
         let named = named_voters(partition);
         let is_complete =
             partition.current_voters.iter().all(|it| named.0.contains_key(&NodeId(it.replica_id)));

@@ -310,6 +310,7 @@ impl Raft {
             leader_is_known_voter: false,
             was_identified: false,
             has_named_voters: false,
+            unknown_to_leader_since: None,
             is_doubted: false,
             last_recovery: None,
             receives_until: cx.now.time,

@@ -62,3 +62,30 @@ fn frozen_follower_compares_logs_again() {
         assert_eq!(request.topics[0].partitions[0].fetch_offset, next_fetch);
     }
 }
+
+/// Seed 712302. A static quorum has the same node ids. With its log, this voter would keep its own voters.
+#[test]
+fn initial_voter_copies_no_static_log() {
+    use quorate_protocol::{batch::encode_control_batch, control::ControlRecord};
+    let voters = vec![NodeId(1), NodeId(2), NodeId(3)];
+    let change = ControlRecord::LeaderChange {
+        leader_id: NodeId(2),
+        granting_voters: voters.clone(),
+        voters,
+    };
+    // A founder, and a new disk.
+    for state in [Some(epoch(4)), None] {
+        let log = LogSummary { start: 0, end: at(0, 0), epoch_starts: Vec::new() };
+        let (mut one, actions) = Setup { dynamic: true, log, state, ..Setup::default() }.start();
+        for (rpc, _) in sent_votes(&actions) {
+            one.respond(rpc, refused(-1, 0));
+        }
+        one.ignores_describe = true;
+        let (rpc, _) = one.follow(2, 6);
+        let first = showing(2, 6, encode_control_batch(0, 6, 0, std::slice::from_ref(&change)));
+        let rpc = sent_describe(&one.respond_to_fetch(rpc, first)).expect("it asks first");
+        let actions = one.respond(rpc, described(2, 6, None));
+        assert!(warnings(&actions).contains("static quorum"), "{actions:?}");
+        assert_eq!(one.raft.log_end(), at(0, 0));
+    }
+}
