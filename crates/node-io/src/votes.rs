@@ -23,6 +23,7 @@ impl VoteFiles {
             votes_lost: state.votes_lost,
             voters_outdated: state.voters_outdated,
             unused: state.unused,
+            recovered_in: None,
         };
         self.0.save(&state, version)
     }

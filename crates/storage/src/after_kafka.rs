@@ -37,6 +37,7 @@ pub(crate) fn forget_outdated(
 ) {
     mark.vote_limits.static_voters.clear();
     election.unused = None;
+    election.recovered_in = None;
     if !has_quorum_state {
         // Only that file had Kafka's vote and its list of voters.
         election.votes_lost = true;

@@ -322,6 +322,9 @@ fn check_whole_recovery(
         check_not_mixed(root, Some(own.max(marked)), Some(of_log))?;
     }
     // The vote was copied too. Both tools write it together with a mark.
+    if let Some(found) = election.recovered_in.filter(|it| *it > recovery) {
+        return Err(StorageError::MixedFiles { dir: root.to_owned(), saved: marked, found });
+    }
     let written = match election.unused {
         Some(UnusedLog::Recovered { from_epoch }) if recovery <= from_epoch => Some(election.epoch),
         Some(UnusedLog::Restored) => snapshot_epoch,

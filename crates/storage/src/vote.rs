@@ -43,6 +43,9 @@ pub struct ElectionState {
     pub voters_outdated: bool,
     /// Set by `quorate recover` and `quorate restore`, until the log is used. Only `quorate.vote` has this field.
     pub unused: Option<UnusedLog>,
+    /// The epoch of the recovery that has written this vote, after the mark with the same epoch. The node's next vote drops it. Only
+    /// `quorate.vote` has this field.
+    pub recovered_in: Option<Epoch>,
 }
 
 /// The content of `quorum-state`.
@@ -271,6 +274,7 @@ fn later_state(kafka: ElectionState, own: ElectionState) -> ElectionState {
         votes_lost: own.votes_lost,
         voters_outdated: own.voters_outdated,
         unused: own.unused,
+        recovered_in: own.recovered_in,
     }
 }
 
@@ -316,6 +320,7 @@ pub fn parse_quorum_state(text: &str) -> Result<ElectionState, String> {
         votes_lost: false,
         voters_outdated: false,
         unused: None,
+        recovered_in: None,
         ..state(&json, voters)?
     })
 }
@@ -356,6 +361,7 @@ fn state(json: &Value, voters: Vec<NodeId>) -> Result<ElectionState, String> {
         voters_outdated: json.get("votersOutdated") == Some(&Value::Bool(true)),
         votes_lost: json.get("votesLost") == Some(&Value::Bool(true)),
         unused: serde_json::from_value(json["unused"].clone()).ok(),
+        recovered_in: int(json, "recoveredIn").ok(),
     })
 }
 
@@ -364,12 +370,17 @@ fn int(json: &Value, name: &str) -> Result<i32, String> {
     value.and_then(|value| i32::try_from(value).ok()).ok_or(format!("{name} is not an int32"))
 }
 
-/// The node's id and `unused` are not part of the checksum: earlier releases compute it from the fields that they know.
+/// The node's id, `unused` and `recoveredIn` are not part of the checksum: earlier releases compute it from the fields that they know.
 fn vote_text(state: &ElectionState, node_id: Option<NodeId>) -> String {
     let fields = vote_fields(state);
     let owner = node_id.map_or_else(String::new, |id| format!(",\"nodeId\":{id}"));
     let unused = state.unused.map_or_else(String::new, |it| format!(",\"unused\":{}", json!(it)));
-    format!("{{{fields},\"crc\":{}{owner}{unused}}}\n", crc32c::crc32c(fields.as_bytes()))
+    let recovered =
+        state.recovered_in.map_or_else(String::new, |it| format!(",\"recoveredIn\":{it}"));
+    format!(
+        "{{{fields},\"crc\":{}{owner}{unused}{recovered}}}\n",
+        crc32c::crc32c(fields.as_bytes())
+    )
 }
 
 /// The node that wrote this text of `quorate.vote`, if the text names it.

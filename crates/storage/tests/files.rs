@@ -147,6 +147,7 @@ fn quorum_state_has_kafkas_format() {
         votes_lost: false,
         voters_outdated: false,
         unused: None,
+        recovered_in: None,
     };
     assert_eq!(
         quorum_state_text(&state, QuorumStateVersion::V0),
@@ -181,6 +182,7 @@ fn static_voters_are_known_without_quorum_state() {
         votes_lost: false,
         voters_outdated: false,
         unused: None,
+        recovered_in: None,
     };
     votes.save(&state, QuorumStateVersion::V0).unwrap();
     // Some start scripts do this.
@@ -204,6 +206,7 @@ fn vote_survives_loss_of_either_file() {
         votes_lost: false,
         voters_outdated: false,
         unused: None,
+        recovered_in: None,
     };
     let quorum_state = Path::new("/__cluster_metadata-0/quorum-state");
     assert_eq!(votes.load().unwrap(), None);

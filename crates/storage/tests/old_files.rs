@@ -137,3 +137,24 @@ fn part_of_a_recovery_is_refused() {
         assert_eq!(open(&disk, 1).unwrap().log_end, id);
     }
 }
+
+/// A node that had refused a leader gets a log that does not count as unused. The last case is a second recovery soon after the first.
+#[test]
+fn recovered_vote_needs_its_own_mark() {
+    for (marked, is_refused) in [(20_000, false), (0, true), (19_999, true)] {
+        let disk = handed_back(ElectionState::default());
+        let NodeDir { votes, committed_store, log_end, .. } = open(&disk, 1).unwrap();
+        let state =
+            ElectionState { epoch: 20_000, recovered_in: Some(20_000), ..Default::default() };
+        votes.save(&state, QuorumStateVersion::V0).unwrap();
+        committed_store
+            .save(CommittedMark { last_recovery: Some(marked), ..log_end.into() })
+            .unwrap();
+        let opened = open(&disk, 1).map(drop);
+        assert_eq!(
+            matches!(opened, Err(StorageError::MixedFiles { .. })),
+            is_refused,
+            "{opened:?}"
+        );
+    }
+}

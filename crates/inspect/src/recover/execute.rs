@@ -164,7 +164,8 @@ fn change(
         mark_committed(&disk, it, plan)?;
         // Now it has the new voters, and every record of the recovered quorum.
         let (state, version) = new_vote(plan, false);
-        let state = ElectionState { unused: unused_log(plan), ..state };
+        let state =
+            ElectionState { unused: unused_log(plan), recovered_in: Some(plan.epoch), ..state };
         let votes = VoteStore::new(disk.clone(), &it.directory, &it.directory.join(METADATA_DIR));
         votes.save(&state, version)?;
         remove_unfinished(&it.directory)?;

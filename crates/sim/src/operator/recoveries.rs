@@ -221,7 +221,8 @@ impl World {
         let mut records =
             vec![ControlRecord::LeaderChange { leader_id: first, voters, granting_voters }];
         let unused = Some(UnusedLog::Recovered { from_epoch: end.epoch });
-        let mut state = ElectionState { epoch, unused, ..ElectionState::default() };
+        let mut state =
+            ElectionState { epoch, unused, recovered_in: Some(epoch), ..ElectionState::default() };
         let version = if self.options.voters == Voters::Dynamic {
             let key = |id| ReplicaKey { id, directory_id: Some(self.hosts[&id].directory_id) };
             let voters = ids.iter().map(|id| Voter { key: key(*id), ..voter(*id) });
