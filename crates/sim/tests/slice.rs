@@ -75,9 +75,9 @@ fn voter_that_met_a_mistaken_restore_can_be_replaced() {
     assert_passes_with_mistakes(512_752);
 }
 
-/// An empty voter of another static quorum fetches the cluster's log at a wrong address. Its own voters then elect it.
+/// A wrong address leads an empty voter of a dynamic quorum to the static cluster. With that log, its own voters would elect it.
 #[test]
-fn misled_voters_keep_the_files_of_their_logs() {
+fn empty_voter_takes_no_log_of_another_cluster() {
     assert_passes_with_mistakes(712_302);
 }
 

@@ -18,20 +18,11 @@ pub struct Quorums {
     all: Vec<Invariants>,
     /// Machines that belong to a quorum other than the cluster's.
     elsewhere: BTreeMap<NodeId, usize>,
-    /// Machines whose files name only the voters of another cluster.
-    outsiders: Vec<NodeId>,
-    /// The quorums that one of those leads with the cluster's log.
-    with_foreign_log: Vec<usize>,
 }
 
 impl Default for Quorums {
     fn default() -> Quorums {
-        Quorums {
-            all: vec![Invariants::default()],
-            elsewhere: BTreeMap::new(),
-            outsiders: Vec::new(),
-            with_foreign_log: Vec::new(),
-        }
+        Quorums { all: vec![Invariants::default()], elsewhere: BTreeMap::new() }
     }
 }
 
@@ -75,12 +66,6 @@ impl Quorums {
         self.hear_strangers();
     }
 
-    /// These machines are another cluster with the same id.
-    pub fn found_cluster(&mut self, ids: &[NodeId]) {
-        self.found(ids, None);
-        self.outsiders.extend(ids);
-    }
-
     /// Nodes may hear of leaders of another quorum, and notice that later. From now on, only a leader's report about itself
     /// counts.
     pub fn hear_strangers(&mut self) {
@@ -106,7 +91,6 @@ impl Quorums {
         });
         if self.all.len() > 1
             && let Some(entry) = first
-            && !self.with_foreign_log.contains(&self.quorum_of(id))
             && self.of(id).holds_nothing(id)
             && !self.of(id).log_matching.knows(&entry)
             && let Some(quorum) = self.all.iter().position(|it| it.log_matching.knows(&entry))
@@ -115,14 +99,6 @@ impl Quorums {
             if quorum == 0 {
                 self.elsewhere.remove(&id);
             }
-        }
-        let leads = hosts[&id].process.as_ref().is_some_and(|it| it.node.raft().is_leader());
-        if leads && self.outsiders.contains(&id) && self.is_in_cluster(id) {
-            // Its disk was empty, and a wrong name led it to the cluster's log. Its own voters see only the end of that log when they
-            // vote. It now leads a third quorum. This is a known limit: see docs/conformance/faults.md.
-            self.found(&[id], None);
-            self.with_foreign_log.push(self.all.len() - 1);
-            self.of(id).beyond_all_rules();
         }
         self.of(id).stepped(id, hosts, actions);
     }
@@ -139,10 +115,8 @@ impl Quorums {
         is_kept: bool,
     ) {
         if let Some(source) = source.filter(|source| *source != self.quorum_of(id)) {
-            // That leader is a real voter of theirs, and its snapshot cannot be compared. They must keep the files.
-            let is_misled = self.outsiders.contains(&id) && self.with_foreign_log.contains(&source);
             assert!(
-                self.of(id).holds_nothing(id) || may_give_up || is_misled && is_kept,
+                self.of(id).holds_nothing(id) || may_give_up,
                 "ANOTHER QUORUM: c{id} gives up its log for the snapshot {snapshot} of quorum {source}"
             );
             match source {

@@ -20,6 +20,10 @@ impl World {
         None
     }
 
+    fn is_other_quorum_static(&self) -> bool {
+        self.options.voters == Voters::Static && self.options.seed % 2 == 1
+    }
+
     /// The other cluster has worked for as long as this one.
     pub(super) fn start_other_quorum(&mut self) {
         let same_ids = self.operator.prng.chance(1, 2);
@@ -27,11 +31,12 @@ impl World {
             (1..).zip(OTHERS).map(|(n, id)| (id, if same_ids { NodeId(n) } else { id })).collect();
         for (id, node_id) in &members {
             let servers = Some(OTHERS.to_vec());
-            let setup = Setup { node_id: *node_id, servers, ..Setup::default() };
+            let foreign_voters = self.is_other_quorum_static().then(|| members.clone());
+            let setup = Setup { node_id: *node_id, servers, foreign_voters, ..Setup::default() };
             self.add_stranger(*id, setup, &members);
             self.schedule_in(Duration::from_millis(1), SimEvent::Boot { node: *id });
         }
-        self.invariants.found_cluster(&OTHERS);
+        self.invariants.found(&OTHERS, None);
     }
 
     /// A voter's name resolves to the other cluster, or a name in the other cluster resolves to this one, or the
@@ -53,6 +58,11 @@ impl World {
             1 => {
                 self.network.names.insert(theirs, ours);
                 self.note("op", &format!("the name c{theirs} leads to c{ours}"));
+                if self.is_other_quorum_static() {
+                    let empty = if theirs == OTHERS[0] { OTHERS[1] } else { OTHERS[0] };
+                    self.take_down(empty, "its disk is lost");
+                    self.replace_disk(empty);
+                }
             }
             _ => {
                 let host = self.hosts.get_mut(&NodeId(observer)).expect("checked");

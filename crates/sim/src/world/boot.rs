@@ -54,7 +54,10 @@ impl World {
             let directory_id = Some(first_directory(*machine));
             Voter { key: ReplicaKey { id: *node_id, directory_id }, ..voter(*machine) }
         });
-        let voters = InitialVoters::Explicit(voters.collect());
+        let voters = match setup.foreign_voters {
+            Some(_) => InitialVoters::None,
+            None => InitialVoters::Explicit(voters.collect()),
+        };
         self.add_host(id, setup, voters);
     }
 
@@ -404,7 +407,10 @@ impl World {
         let all: Vec<NodeId> = options.voter_ids().collect();
         let servers = setup.servers.as_ref().unwrap_or(&all).iter();
         let servers = servers.map(|id| (self.current_host(*id), PORT));
-        if options.voters == Voters::Dynamic || setup.servers.is_some() {
+        if let Some(voters) = &setup.foreign_voters {
+            let voters = voters.iter().map(|(machine, id)| (*id, host_name(*machine), PORT));
+            config.static_voters = Some(voters.collect());
+        } else if options.voters == Voters::Dynamic || setup.servers.is_some() {
             config.bootstrap_servers = servers.collect();
         } else {
             let voters = setup.static_voters.as_ref().unwrap_or(&all).iter();

@@ -69,6 +69,8 @@ pub struct Setup {
     pub node_id: NodeId,
     /// `controller.quorum.voters`, if it differs from the other machines'.
     pub static_voters: Option<Vec<NodeId>>,
+    /// `controller.quorum.voters` of another cluster: its machines, and their node ids.
+    pub foreign_voters: Option<Vec<(NodeId, NodeId)>>,
     /// `controller.quorum.bootstrap.servers`, if they differ from the other machines'.
     pub servers: Option<Vec<NodeId>>,
     /// The host in `advertised.listeners`, if it is not the machine's own.
