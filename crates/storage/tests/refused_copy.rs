@@ -134,3 +134,15 @@ fn emptied_votes_are_written_again() {
     assert_eq!(node.votes.put_back().unwrap(), files);
     assert_eq!(files.map(|it| fs::read(it).unwrap()), texts);
 }
+
+/// The roll has created the file, and has failed before the log knew it.
+#[test]
+fn log_from_memory_replaces_the_segment_of_a_failed_roll() {
+    let temp = tempfile::tempdir().unwrap();
+    let mut node = with_three_batches(temp.path());
+    fs::write(temp.path().join(METADATA_DIR).join(segment_file_name(3)), "").unwrap();
+    let batch = |offset| quorate_protocol::batch::encode_data_batch(offset, 1, 1000, &["x"]);
+    node.log.replace_damaged(0, &Vec::from_iter((0..5).map(batch))).unwrap();
+    drop(node);
+    assert_eq!(open(temp.path()).log_end.offset, 5);
+}

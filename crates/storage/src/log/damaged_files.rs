@@ -5,6 +5,7 @@
 use super::{LogWriter, read_lock};
 use crate::disk::{DiskFile, read_at, with_suffix};
 use crate::error::{At, StorageError};
+use crate::recovery::segments_in;
 use crate::segment::file_name;
 use crate::snapshot::PartFile;
 use bytes::Bytes;
@@ -31,6 +32,13 @@ impl LogWriter {
             position += bytes.len() as u64;
         }
         file.finish_writable()?;
+        // A roll that has failed may have left an empty segment, which this log does not know.
+        for offset in segments_in(self.disk.as_ref(), &self.dir)? {
+            let path = self.dir.join(file_name(offset));
+            if self.disk.len(&path).at("look at", &path)? == Some(0) && offset != start {
+                self.remove_segment_files(&path)?;
+            }
+        }
         let shared = read_lock(&self.shared);
         let mut old = shared.segments.iter().filter(|it| it.base_offset != start);
         old.try_for_each(|it| self.remove_segment_files(&it.path))
