@@ -1,7 +1,7 @@
 //! `sasl.kerberos.principal.to.local.rules`: converts a Kerberos principal to the name of a user.
 
-use super::principal_mapping::{Case, expand};
-use regex_lite::{Captures, Regex};
+use super::principal_mapping::{Case, replace};
+use regex_lite::Regex;
 
 const FORM: &str = "expected DEFAULT or RULE:[n:format](filter)s/pattern/replacement/[g][/L|/U]";
 
@@ -121,15 +121,7 @@ impl Rule {
 
 impl Substitution {
     fn apply(&self, text: &str) -> String {
-        let replacement = |found: &Captures<'_>| {
-            let mut out = String::new();
-            expand(&self.replacement, found, &mut out);
-            out
-        };
-        match self.is_global {
-            true => self.pattern.replace_all(text, replacement).into_owned(),
-            false => self.pattern.replace(text, replacement).into_owned(),
-        }
+        replace(text, &self.pattern, &self.replacement, if self.is_global { usize::MAX } else { 1 })
     }
 }
 

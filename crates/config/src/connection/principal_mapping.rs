@@ -14,7 +14,7 @@ enum Rule {
     /// The unchanged name.
     Default,
     /// `RULE:pattern/replacement/[L|U]`.
-    Replace { pattern: Regex, replacement: String, case: Case },
+    Replace { whole: Regex, pattern: Regex, replacement: String, case: Case },
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -98,14 +98,16 @@ fn next_rule(text: &str) -> Result<(Rule, &str), MappingError> {
         Some('U') => (Case::Upper, &body[1..]),
         _ => (Case::Keep, body),
     };
+    let compile = |text: &str| {
+        Regex::new(text).map_err(|error| MappingError::Pattern {
+            pattern: pattern.to_owned(),
+            why: error.to_string(),
+        })
+    };
     // The whole name must match, as with Java's `matches`.
-    let whole = Regex::new(&format!("^(?:{pattern})$"));
-    let pattern = whole.map_err(|error| MappingError::Pattern {
-        pattern: pattern.to_owned(),
-        why: error.to_string(),
-    })?;
+    let (whole, pattern) = (compile(&format!("^(?:{pattern})$"))?, compile(pattern)?);
     let replacement = replacement.replace("\\/", "/");
-    Ok((Rule::Replace { pattern, replacement, case }, after))
+    Ok((Rule::Replace { whole, pattern, replacement, case }, after))
 }
 
 fn until_slash(text: &str) -> Option<(&str, &str)> {
@@ -124,19 +126,33 @@ impl Rule {
     fn apply(&self, name: &str) -> Option<String> {
         match self {
             Rule::Default => Some(name.to_owned()),
-            Rule::Replace { pattern, replacement, case } => {
-                let found = pattern.captures(name)?;
-                let mut mapped = String::new();
-                expand(replacement, &found, &mut mapped);
-                Some(case.apply(mapped))
-            }
+            Rule::Replace { whole, pattern, replacement, case } => whole
+                .is_match(name)
+                .then(|| case.apply(replace(name, pattern, replacement, usize::MAX))),
         }
     }
 }
 
+/// Replaces the first `count` matches as Java does. Unlike [`Regex::replace_all`], that also finds an empty match right after another one.
+pub(super) fn replace(text: &str, pattern: &Regex, replacement: &str, count: usize) -> String {
+    let (mut out, mut copied, mut from) = (String::new(), 0, Some(0));
+    for _ in 0..count {
+        let Some(found) = from.and_then(|it| pattern.captures_at(text, it)) else { break };
+        let Some(place) = found.get(0) else { break };
+        out.push_str(&text[copied..place.start()]);
+        expand(replacement, &found, &mut out);
+        copied = place.end();
+        from = match place.is_empty() {
+            true => text[copied..].chars().next().map(|it| copied + it.len_utf8()),
+            false => Some(copied),
+        };
+    }
+    out + &text[copied..]
+}
+
 /// Java's replacement syntax: `$1` takes as many digits as there are groups, and a backslash escapes the next
-/// character.
-pub(super) fn expand(replacement: &str, found: &regex_lite::Captures<'_>, out: &mut String) {
+/// character. Kafka keeps a reference to a group that does not exist as text.
+fn expand(replacement: &str, found: &regex_lite::Captures<'_>, out: &mut String) {
     let mut chars = replacement.chars().peekable();
     while let Some(c) = chars.next() {
         match c {
@@ -155,7 +171,10 @@ pub(super) fn expand(replacement: &str, found: &regex_lite::Captures<'_>, out: &
                     group = next;
                     chars.next();
                 }
-                out.push_str(found.get(group).map_or("", |m| m.as_str()));
+                match group < found.len() {
+                    true => out.push_str(found.get(group).map_or("", |m| m.as_str())),
+                    false => out.push_str(&format!("${group}")),
+                }
             }
             other => out.push(other),
         }
@@ -187,6 +206,23 @@ mod tests {
         assert_eq!(name("RULE:^CN=(.*)$/$1/", "OU=x"), None);
         assert_eq!(name("", "CN=x"), Some("CN=x".to_owned()));
         assert_eq!(name("RULE:CN=(a)\\/(b)/$2\\/$1/U", "CN=a/b"), Some("B/A".to_owned()));
+    }
+
+    /// The results are those of Kafka 4.3. Brokers and controllers must give a certificate the same name.
+    #[test]
+    fn rules_replace_each_match_as_in_kafka() {
+        for (rule, dn, mapped) in [
+            ("RULE:.*/admin/", "CN=a", "adminadmin"),
+            ("RULE:^.*$/admin/", "CN=a", "admin"),
+            ("RULE:(.*)/u-$1/", "CN=a", "u-CN=au-"),
+            ("RULE:CN=(.*?)/$1-x/", "CN=a,O=b", "-xa,O=b"),
+            ("RULE:CN=a|CN=ab/x/", "CN=ab", "xb"),
+            ("RULE:(.*?)/-/", "ab", "-a-b-"),
+            ("RULE:^CN=(.*)$/$1$2/", "CN=a", "a$2"),
+            ("RULE:^CN=(.*)$/$12/", "CN=a", "a2"),
+        ] {
+            assert_eq!(name(rule, dn).as_deref(), Some(mapped), "{rule}");
+        }
     }
 
     #[test]
