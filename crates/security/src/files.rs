@@ -20,7 +20,7 @@ type Target = (PathBuf, Option<u64>);
 static HANGING: Mutex<BTreeMap<Target, Hang>> = Mutex::new(BTreeMap::new());
 
 /// Like [`std::fs::read`], but fails with [`io::ErrorKind::TimedOut`] if the file hangs.
-pub(crate) fn read(path: &Path) -> io::Result<Vec<u8>> {
+pub fn read(path: &Path) -> io::Result<Vec<u8>> {
     read_within(path, PATIENCE)
 }
 

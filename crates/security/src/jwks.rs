@@ -77,7 +77,9 @@ impl KeySet {
 impl Key {
     fn parse(value: &Value) -> Option<Key> {
         let text = |name: &str| value.get(name).and_then(Value::as_str);
-        let bytes = |name: &str| BASE64_URL_SAFE_NO_PAD.decode(text(name)?).ok();
+        // Some issuers add padding, or use the standard alphabet. Kafka accepts both.
+        let url_safe = |it: &str| it.trim_end_matches('=').replace('+', "-").replace('/', "_");
+        let bytes = |name: &str| BASE64_URL_SAFE_NO_PAD.decode(url_safe(text(name)?)).ok();
         // Issuers in Java may write a leading zero for the sign. `ring` refuses that.
         let number = |name| Some(bytes(name)?.into_iter().skip_while(|it| *it == 0).collect());
         if text("use").is_some_and(|used_for| used_for != "sig") {
@@ -139,4 +141,12 @@ fn leading_zeros_of_a_key_are_dropped() {
     let key = Key::parse(&serde_json::json!({"kty": "RSA", "n": "AIAA", "e": "AAEAAQ"})).unwrap();
     let Material::Rsa { modulus, exponent } = key.material else { panic!("{key:?}") };
     assert_eq!((modulus, exponent), (vec![0x80, 0], vec![1, 0, 1]));
+}
+
+#[cfg(test)]
+#[test]
+fn key_may_have_padding_and_the_standard_alphabet() {
+    let key = Key::parse(&serde_json::json!({"kty": "RSA", "n": "+/8=", "e": "AQAB"})).unwrap();
+    let Material::Rsa { modulus, .. } = key.material else { panic!("{key:?}") };
+    assert_eq!(modulus, [0xfb, 0xff]);
 }

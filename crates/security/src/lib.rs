@@ -7,7 +7,7 @@
 mod chains;
 pub mod dn;
 pub mod expiry;
-mod files;
+pub mod files;
 mod hang;
 mod issuer;
 mod jks;

@@ -103,7 +103,8 @@ pub fn system_hides_dns_outage() -> bool {
 fn hides_dns_outage(nsswitch: &str) -> bool {
     let hosts =
         nsswitch.lines().filter_map(|it| it.split('#').next()?.trim().strip_prefix("hosts:"));
-    let mut later = hosts.flat_map(str::split_whitespace).skip_while(|it| *it != "dns").skip(1);
+    let words = hosts.flat_map(|it| it.split([' ', '\t', '[', ']'])).filter(|it| !it.is_empty());
+    let mut later = words.skip_while(|it| *it != "dns").skip(1);
     later.any(|it| !it.contains('='))
 }
 
@@ -131,6 +132,7 @@ mod tests {
     #[test]
     fn source_after_dns_hides_its_outage() {
         assert!(hides_dns_outage("passwd: files\nhosts:  files dns myhostname\n"));
+        assert!(hides_dns_outage("hosts: files dns[NOTFOUND=return]files\n"));
         assert!(!hides_dns_outage(
             "hosts: files myhostname dns [NOTFOUND=return] # last\nrpc: files\n"
         ));
