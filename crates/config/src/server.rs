@@ -544,10 +544,9 @@ fn read_dialects(v: &mut Values<'_>) -> Vec<Dialect> {
 }
 
 fn unknown_names(properties: &Properties) -> Vec<String> {
-    let is_unknown = |key: &str| table::find(key).is_none() && !table::is_ignored(key);
     let unknown = properties
         .iter()
-        .filter(|p| is_unknown(&p.key) || table::meant_for_listener(&p.key).is_some());
+        .filter(|p| !table::is_known(&p.key) || table::meant_for_listener(&p.key).is_some());
     let describe = |p: &Property| {
         let meant = table::meant(&p.key).or_else(|| table::meant_for_listener(&p.key));
         let hint = meant.map(|it| format!("; did you mean {it}?")).unwrap_or_default();

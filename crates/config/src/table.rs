@@ -18,7 +18,7 @@ pub use resources::{CLIENT_METRICS, GROUP, TOPIC};
 const RETIRED: &str = include_str!("table/retired.txt");
 
 /// Prefixes of settings that belong to plug-ins, or to a single listener.
-const FAMILIES: [&str; 12] = [
+const FAMILIES: [&str; 10] = [
     "listener.name.",
     "config.providers.",
     "rlmm.config.",
@@ -26,9 +26,7 @@ const FAMILIES: [&str; 12] = [
     "log4j",
     "kafka.metrics.",
     "metrics.context.",
-    "quorate.topic.policy.config.",
-    // The balancer's settings, which may be in the same file (`quorate.balancer.enable`).
-    "quorate.balancer.",
+    // Cruise Control's. The balancer reads only some of them.
     "webserver.",
     "self.healing.",
     "anomaly.detection.",
@@ -111,19 +109,27 @@ pub fn is_ignored(name: &str) -> bool {
         Some(setting) => setting.doc.is_none(),
         None => {
             let has_family = FAMILIES.iter().any(|family| name.starts_with(family));
-            is_retired(name) || has_family || find_for_balancer(name).is_some()
+            is_retired(name) || has_family && find_for_balancer(name).is_none()
         }
     }
+}
+
+/// Whether a node's file may have this name. The balancer's settings may be in the same file (`quorate.balancer.enable`).
+pub fn is_known(name: &str) -> bool {
+    find(name).or_else(|| find_for_balancer(name)).is_some()
+        || name.starts_with("quorate.topic.policy.config.")
+        || is_ignored(name)
 }
 
 /// The setting of controllers that was probably meant, if this name is unknown and looks like a typing error.
 pub fn meant(name: &str) -> Option<&'static str> {
     const TYPOS_MAX: usize = 2;
-    if find(name).is_some() || is_ignored(name) {
+    if is_known(name) {
         return None;
     }
-    let similar =
-        read_by_controllers().filter(|it| it.name.len().abs_diff(name.len()) <= TYPOS_MAX);
+    let similar = read_by_controllers()
+        .chain(read_by_balancers())
+        .filter(|it| it.name.len().abs_diff(name.len()) <= TYPOS_MAX);
     let (typos, meant) = similar.map(|it| (strsim::osa_distance(name, it.name), it.name)).min()?;
     (typos <= TYPOS_MAX).then_some(meant)
 }
@@ -219,4 +225,12 @@ mod tests {
         assert!(find_prefixed("listener.name.plain").is_none());
         assert!(find_prefixed("no.such.setting").is_none());
     }
+}
+
+#[cfg(test)]
+#[test]
+fn typing_error_in_a_setting_of_the_balancer_is_noticed() {
+    assert_eq!(meant("quorate.balancer.enabled"), Some("quorate.balancer.enable"));
+    assert_eq!(meant("quorate.balancer.staled.ms"), Some("quorate.balancer.stalled.ms"));
+    assert!(is_known("self.healing.enabled") && !is_ignored("self.healing.enabled"));
 }

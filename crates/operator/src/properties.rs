@@ -116,3 +116,17 @@ fn controllers_get_no_connection_limits_in_their_files() {
     );
     assert_eq!(found, [true, false]);
 }
+
+#[cfg(test)]
+#[test]
+fn controllers_get_the_rules_for_topic_settings() {
+    const RULE: &str = "quorate.topic.policy.config.min.insync.replicas";
+    let has_rule = crate::manifests::tests::with_cluster(
+        |kafka, _| kafka["kafka"]["config"][RULE] = "2..".into(),
+        |it| {
+            it.properties(NodeId(1), "it", it.seen.roles(NodeId(1)).unwrap(), &[])
+                .contains_key(RULE)
+        },
+    );
+    assert!(has_rule);
+}
