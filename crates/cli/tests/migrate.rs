@@ -51,7 +51,7 @@ fn a_plan_refuses_what_is_unsafe_and_says_what_is_done_otherwise() {
     assert!(answer.out.contains(&format!("kafka-server-start.sh {file}")), "{answer:?}");
     answer.assert_out(0, "safe-to-stop 1 --wait --accept-outage");
 
-    // Another cluster's directory, and a policy that nobody would enforce.
+    // Another cluster's directory, and a policy that only Kafka can enforce.
     let meta = node.dir().join("meta.properties");
     let text = std::fs::read_to_string(&meta).unwrap();
     std::fs::write(&meta, text.replace("cluster-A", "cluster-B")).unwrap();
@@ -61,7 +61,9 @@ fn a_plan_refuses_what_is_unsafe_and_says_what_is_done_otherwise() {
     assert_eq!(answer.exit_code, 3, "{answer:?}");
     let said: serde_json::Value = serde_json::from_str(&answer.out).expect("JSON");
     assert_eq!(said["verdict"], "refused");
-    assert!(answer.out.contains("cannot run Java classes"), "{answer:?}");
+    assert!(answer.out.contains("only Kafka can load"), "{answer:?}");
+    let to_quorate = quorate(&["migrate", "plan", "-b", &bootstrap, "-c", &file]);
+    to_quorate.assert_out(3, "cannot run Java classes");
     std::fs::write(&file, text).unwrap();
     let answer = quorate(&[&plan[..], &["-c", &file, "--accept-outage"]].concat());
     answer.assert_out(3, "belongs to cluster cluster-B");

@@ -27,7 +27,7 @@ pub use dialect::Dialect;
 pub use fast_fencing::FastFencing;
 pub use minimums::CONNECTIONS_PER_ADDRESS_MIN;
 pub use node::AuthorizerSettings;
-pub use properties::{Properties, PropertiesError};
+pub use properties::{Properties, PropertiesError, Property};
 pub use secret::Secret;
 pub use server::{
     BALANCER_PARENT, BalancerConfig, ConfigError, ControllerSettings, DelegationTokenSettings,

@@ -130,6 +130,13 @@ impl Properties {
         self.entries.retain(|entry| !matches(&entry.key));
     }
 
+    /// A copy without the settings whose names match.
+    pub fn without(&self, matches: impl Fn(&str) -> bool) -> Properties {
+        let mut rest = self.clone();
+        rest.remove(matches);
+        rest
+    }
+
     /// The text of a file with these settings, secrets included.
     pub fn text(&self) -> String {
         let line =

@@ -25,7 +25,9 @@ const REFUSED: i32 = 3;
 pub fn run(args: &Parsed) -> Result<(), Failure> {
     let quorum = quorum_of(args)?;
     // A file that cannot be read is wrong usage, and reported before the quorum is asked.
-    let mut files = args.values("config").map(read).collect::<Result<Vec<_>, Failure>>()?;
+    let to_kafka = args.has("to-kafka");
+    let files = args.values("config").map(|it| read(it, to_kafka));
+    let mut files = files.collect::<Result<Vec<_>, Failure>>()?;
     let observed = observe(&quorum)?;
     let security = &quorum.options().security;
     let command_config = args.value("command-config").or(args.values("config").next());
@@ -39,7 +41,6 @@ pub fn run(args: &Parsed) -> Result<(), Failure> {
         }
         Err(error) => ReadMetadata::Unreadable(error.to_string()),
     };
-    let to_kafka = args.has("to-kafka");
     for file in &mut files {
         let Some(config) = &file.config else { continue };
         let risks = Risks::of_file(config);
@@ -77,9 +78,10 @@ pub fn run(args: &Parsed) -> Result<(), Failure> {
     if refuses { Err(Failure { message: String::new(), exit_code: REFUSED }) } else { Ok(()) }
 }
 
-fn read(path: &str) -> Result<NodeFile, Failure> {
+fn read(path: &str, to_kafka: bool) -> Result<NodeFile, Failure> {
     let path = Path::new(path);
-    let file = NodeFile::new(path, read_properties(path)?);
+    let file = NodeFile::new(path, read_properties(path)?)
+        .map(|it| if to_kafka { it.for_kafka() } else { it });
     let mut file = file.ok_or_else(|| {
         Failure::usage(format!("{}: no node.id, a number from 0", path.display()))
     })?;

@@ -20,7 +20,7 @@ fn obstacle(tls: &TlsSettings) -> Option<&'static str> {
             return Some("it allows no ssl.keystore.password for PEM. Remove that setting");
         }
         StoreSource::File { kind: StoreKind::Pem, path, .. } => {
-            std::fs::read_to_string(path).ok()?
+            String::from_utf8_lossy(&quorate_security::files::read(path).ok()?).into_owned()
         }
         StoreSource::File { .. } => return None,
         StoreSource::Inline { key, .. } => key.as_ref()?.reveal().to_owned(),

@@ -81,6 +81,13 @@ impl NodeFile {
         })
     }
 
+    /// The same file for Kafka's controller, which can load the Java classes that Quorate refuses.
+    pub fn for_kafka(self) -> NodeFile {
+        let config =
+            ServerConfig::from_properties(&kafka_checks::without_plugins(&self.properties)).ok();
+        NodeFile { config, ..self }
+    }
+
     /// Whether its metadata directory is on this machine, and formatted.
     pub fn is_formatted(&self) -> bool {
         let directory = self.config.as_ref().and_then(|it| self.directories.get(&it.metadata_dir));
@@ -152,15 +159,10 @@ pub fn plan(request: Request<'_>) -> Plan {
             );
             findings.add(Refusal, &format!("node {}", file.id), text);
         }
-        check_file(observed, file, &mut findings);
-        if to_kafka {
-            kafka_checks::check(
-                &file.properties,
-                Some(file),
-                &format!("node {}", file.id),
-                &mut findings,
-            );
-        }
+        check_file(observed, file, to_kafka, &mut findings);
+    }
+    if to_kafka {
+        kafka_checks::check_quorum(observed, &files, (method, &old), &mut findings);
     }
     if files.is_empty() {
         check_running(observed, &old, to_kafka, &mut findings);
@@ -269,9 +271,12 @@ fn check_id(image: &Image, file: &NodeFile, findings: &mut Findings) {
     }
 }
 
-fn check_file(observed: &ObservedQuorum, file: &NodeFile, findings: &mut Findings) {
+fn check_file(observed: &ObservedQuorum, file: &NodeFile, to_kafka: bool, findings: &mut Findings) {
     let subject = format!("node {}", file.id);
-    settings::check(&file.properties, true, &subject, findings);
+    match to_kafka {
+        true => kafka_checks::check(&file.properties, Some(file), &subject, findings),
+        false => settings::check(&file.properties, true, &subject, findings),
+    }
     if let Some(why) = &file.failed_trial {
         findings.add(Refusal, &subject, format!("Quorate would not start: {why}"));
     }
@@ -321,9 +326,9 @@ fn check_running(
         let name = format!("{subject} as it runs");
         let reported = observed.info(*id).and_then(|info| settings::as_properties(info, &name));
         let Some(reported) = reported else { continue };
-        settings::check(&reported, false, &subject, findings);
-        if to_kafka {
-            kafka_checks::check(&reported, None, &subject, findings);
+        match to_kafka {
+            true => kafka_checks::check(&reported, None, &subject, findings),
+            false => settings::check(&reported, false, &subject, findings),
         }
         findings.add(
             Note,

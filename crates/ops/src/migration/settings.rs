@@ -19,14 +19,6 @@ pub(super) fn check(
     findings: &mut Findings,
 ) {
     let get = |name: &str| properties.get(name).map(|it| it.value.trim()).unwrap_or_default();
-    if get("zookeeper.metadata.migration.enable").eq_ignore_ascii_case("true") {
-        findings.add(
-            Refusal,
-            subject,
-            "zookeeper.metadata.migration.enable=true: the cluster is still migrating from \
-             ZooKeeper. Finish the migration with Kafka 3.9, remove the setting, then take over",
-        );
-    }
     for name in REPORTERS {
         if !get(name).is_empty() {
             findings.add(
@@ -50,6 +42,25 @@ pub(super) fn check(
             Note,
             subject,
             format!("no effect on a Quorate controller, accepted: {}", listed(&ignored)),
+        );
+    }
+    check_values(properties, has_secrets, subject, findings);
+}
+
+/// The part of [`check`] that holds for both programs.
+pub(super) fn check_values(
+    properties: &Properties,
+    has_secrets: bool,
+    subject: &str,
+    findings: &mut Findings,
+) {
+    let get = |name: &str| properties.get(name).map(|it| it.value.trim()).unwrap_or_default();
+    if get("zookeeper.metadata.migration.enable").eq_ignore_ascii_case("true") {
+        findings.add(
+            Refusal,
+            subject,
+            "zookeeper.metadata.migration.enable=true: the cluster is still migrating from \
+             ZooKeeper. Finish the migration with Kafka 3.9, remove the setting, then take over",
         );
     }
     match ServerConfig::from_properties(properties) {
