@@ -189,3 +189,14 @@ fn balancer_needs_its_key_store_and_address() {
     ask(&it, &format!("{enable}\n{store}")).assert_out(0, "webserver.ssl: /missing");
     ask(&it, &format!("{enable}\nwebserver.http.address=192.0.2.1")).assert_out(0, "192.0.2.1");
 }
+
+#[test]
+fn directory_that_hangs_is_named() {
+    let it = alone(&[]);
+    let other = it.node.dir().with_file_name("hangs");
+    std::fs::create_dir(&other).unwrap();
+    let fifo = std::process::Command::new("mkfifo").arg(other.join("meta.properties")).status();
+    assert!(fifo.unwrap().success());
+    let dirs = format!("log.dirs={},{}", it.node.dir().display(), other.display());
+    ask(&it, &dirs).assert_out(3, &format!("{} hangs", other.display()));
+}

@@ -144,7 +144,12 @@ pub fn own_brokers(observed: &ObservedQuorum, reports: &Reports) -> BTreeMap<Nod
         };
         Some((*id, broker?))
     };
-    reports.iter().filter_map(of).collect()
+    // A controller without a vote is only asked while it fetches.
+    let silent = Err(String::new());
+    let observers = observed.observers.iter().map(|it| &it.key.id);
+    let unasked =
+        observers.filter(|id| observed.controllers.contains_key(id) && !reports.contains_key(id));
+    reports.iter().chain(unasked.map(|id| (id, &silent))).filter_map(of).collect()
 }
 
 fn has_broker_role(observed: &ObservedQuorum, id: NodeId) -> bool {
@@ -389,6 +394,18 @@ mod tests {
         for verdict in [verdict(false, true, 0), verdict(false, false, 5000)] {
             assert!(verdict.is_err_and(|it| it.contains("broker 2 has just ended")));
         }
+    }
+
+    #[test]
+    fn combined_node_without_a_vote_keeps_its_broker_while_it_hangs() {
+        let mut observed = quorum(&[]);
+        for (id, ms) in [(4, 0), (10_004, 60_000)] {
+            let key = ReplicaKey { id: NodeId(id), directory_id: None };
+            observed.observers.push(replica(key, Some(ms)));
+        }
+        let info = Err("it hangs".to_owned());
+        observed.controllers.insert(NodeId(10_004), Controller { address: String::new(), info });
+        assert_eq!(own_brokers(&observed, &observed.reports), [(NodeId(10_004), NodeId(4))].into());
     }
 
     #[test]

@@ -19,7 +19,9 @@ use quorate_ops::stop_node::{
 use quorate_ops::{ObservedQuorum, keeps_vote, may_stop, missing_listener};
 use quorate_server::balancer::{BrokerAccess, broker_access};
 use quorate_server::survey::next_start::TrialStart;
-use quorate_storage::{FileDisk, LOCK, MetaProperties, StorageError, lock_holder, read_properties};
+use quorate_storage::{
+    FileDisk, LOCK, META_PROPERTIES, MetaProperties, StorageError, lock_holder, read_properties,
+};
 use serde_json::json;
 use std::cell::OnceCell;
 use std::path::{Path, PathBuf};
@@ -86,6 +88,8 @@ struct NextStart {
     trial: OnceCell<TrialStart>,
     /// What its metadata directory is on this machine. `None` if that cannot be read, and `Some(None)` if it is not formatted.
     meta: Option<Option<MetaProperties>>,
+    /// One of its log directories that does not respond. Nothing else reads them then.
+    hanging: Option<PathBuf>,
 }
 
 impl NextStart {
@@ -93,14 +97,31 @@ impl NextStart {
         let properties = read_properties(Path::new(file))?;
         let config = StorageConfig::from_properties(&properties)?;
         let server = crate::server::check_settings(&properties).map_err(|it| it.to_string());
-        let meta = MetaProperties::load(&FileDisk, &config.metadata_dir).ok();
-        Ok(NextStart { file: file.to_owned(), config, server, trial: OnceCell::new(), meta })
+        let hanging = hanging_directory(&config);
+        let meta = hanging
+            .is_none()
+            .then(|| MetaProperties::load(&FileDisk, &config.metadata_dir).ok())
+            .flatten();
+        Ok(NextStart {
+            file: file.to_owned(),
+            config,
+            server,
+            trial: OnceCell::new(),
+            meta,
+            hanging,
+        })
     }
 
     /// Why the node would not come back as the voter that it is.
     fn check(&self, observed: &ObservedQuorum, id: NodeId) -> Result<(), String> {
         let (file, dir) = (&self.file, self.config.metadata_dir.display());
         keeps_vote(observed, id, file, &self.config)?;
+        if let Some(hanging) = &self.hanging {
+            return Err(format!(
+                "{file} cannot be checked, because {} hangs. Repair that disk, or ask with --command-config instead of --config",
+                hanging.display()
+            ));
+        }
         let Some(voter) = observed.voters.get(&id).filter(|_| self.config.node_id == id) else {
             return Ok(());
         };
@@ -260,6 +281,16 @@ impl NextStart {
             }
         }
     }
+}
+
+/// The first log directory that gives no response within the timeout for files.
+fn hanging_directory(config: &StorageConfig) -> Option<PathBuf> {
+    let hangs = |dir: &&PathBuf| {
+        let read = quorate_security::files::read(&dir.join(META_PROPERTIES));
+        read.is_err_and(|it| it.kind() == std::io::ErrorKind::TimedOut)
+    };
+    let of_broker = config.combined.iter().flat_map(|it| &it.broker_dirs);
+    config.log_dirs.iter().chain(of_broker).find(hangs).cloned()
 }
 
 /// Why a server would refuse the log directories. Only the node's own machine shows that.
