@@ -138,9 +138,29 @@ pub fn printable(text: &str) -> String {
     out
 }
 
+/// A name that a client has chosen, as one word of a command that an operator may paste into a shell.
+pub fn shell_word(name: &str) -> String {
+    let is_plain = |it: char| it.is_ascii_alphanumeric() || "_-.,:=@/".contains(it);
+    match !name.is_empty() && name.chars().all(is_plain) {
+        true => name.to_owned(),
+        false => format!("'{}'", printable(name).replace('\'', r"'\''")),
+    }
+}
+
+/// The value for `--topic` of `kafka-topics.sh` that matches only this topic. That option takes a regular expression.
+pub fn only_topic(name: &str) -> String {
+    shell_word(&name.replace('.', r"\."))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn names_in_commands_mean_only_themselves() {
+        assert_eq!(["a-b", "a.b"].map(only_topic), ["a-b", r"'a\.b'"]);
+        assert_eq!(shell_word("x'; $(reboot)"), r"'x'\''; $(reboot)'");
+    }
 
     #[test]
     fn numbers_have_kafka_s_names() {

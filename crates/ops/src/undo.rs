@@ -213,9 +213,10 @@ impl Plan {
                 (None, Some(new)) => {
                     names.insert(new.name.clone());
                     self.obstacles.push(format!(
-                        "topic {0} was created. Deleting it also deletes its records: do that with \
-                         kafka-topics.sh --delete --topic {0}",
-                        new.name
+                        "topic {} was created. Deleting it also deletes its records: do that with \
+                         kafka-topics.sh --delete --topic {}",
+                        new.name,
+                        names::only_topic(&new.name)
                     ));
                 }
                 (Some(old), Some(new)) if old.partition_count != new.partition_count => {
@@ -436,7 +437,8 @@ impl Plan {
             if it.old.is_some() {
                 self.obstacles.push(format!(
                     "{what} was overwritten or deleted. Its password is not stored anywhere: set it again with \
-                     kafka-configs.sh --alter --entity-type users --entity-name {user}"
+                     kafka-configs.sh --alter --entity-type users --entity-name {}",
+ names::shell_word(user)
                 ));
             } else if now.is_none() {
                 self.restored += 1;
