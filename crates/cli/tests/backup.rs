@@ -309,6 +309,37 @@ fn shadow_does_not_fetch_as_a_voter() {
 }
 
 #[test]
+fn shadow_does_not_fetch_as_a_broker() {
+    let (node, server) = lone_quorum(1);
+    let (dir, address) =
+        (node.dir().with_file_name("shadow").display().to_string(), server.await_active());
+    let _broker = support::register(&address, 11);
+    quorate(&["shadow", "-b", &address, "--dir", &dir, "--duration", "30s", "--replica-id", "11"])
+        .assert_err(3, "is the id of a broker");
+}
+
+#[test]
+fn shadow_fails_if_its_second_node_never_responds() {
+    let (node, server) = lone_quorum(1);
+    let (dir, address) =
+        (node.dir().with_file_name("shadow").display().to_string(), server.await_active());
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let second = silent.local_addr().unwrap().to_string();
+    quorate(&[
+        "shadow",
+        "-b",
+        &address,
+        "--dir",
+        &dir,
+        "--duration",
+        "10s",
+        "--compare-with",
+        &second,
+    ])
+    .assert_err(1, "no hash was compared");
+}
+
+#[test]
 fn full_disk_for_standard_error_causes_no_panic() {
     let mut command = support::binary();
     command.args(["backup", "-b", "127.0.0.1:1", "--to", "unused", "--keep", "wrong"]);

@@ -9,7 +9,7 @@ use crate::args::{Parsed, bootstrap, command_config, flag, option};
 use crate::failure::Failure;
 use arguments::{pause, rules, wall_ms};
 use clap::Command;
-use quorate_base::ReplicaKey;
+use quorate_base::{NodeId, ReplicaKey};
 use quorate_client::{LiveLog, LiveOptions};
 use quorate_shadow::{HistoryRetention, Shadow};
 use report::Report;
@@ -65,7 +65,7 @@ pub fn command() -> Command {
             option("cluster-id", "ID", "Needed only with controllers older than Kafka 3.7"),
         ])
         .after_help(
-            "Exit codes: 0 no divergence, 1 divergence, or the quorum could not be read, 2 wrong usage, 3 the quorum has lost \
+            "Exit codes: 0 no divergence, 1 divergence, or the quorum or the second node could not be read, 2 wrong usage, 3 the quorum has lost \
              committed records, or --bootstrap names several quorums",
         )
 }
@@ -84,6 +84,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
 struct Session {
     shadow: Shadow,
     source: LiveLog,
+    replica_id: Option<NodeId>,
     until: Option<Instant>,
     stop: Arc<AtomicBool>,
     report_file: Option<PathBuf>,
@@ -121,6 +122,7 @@ impl Session {
         Ok(Session {
             shadow,
             source,
+            replica_id: replica.map(|it| it.id),
             until,
             stop,
             report_file: args.value("report").map(PathBuf::from),
@@ -147,6 +149,7 @@ impl Session {
                     break;
                 }
             }
+            self.check_no_broker_has_id()?;
             if looked.is_none_or(|at| at.elapsed() >= LOOK_INTERVAL) {
                 self.look()?;
                 looked = Some(Instant::now());
@@ -168,6 +171,20 @@ impl Session {
         }
         outcome?;
         self.report.verdict()
+    }
+
+    /// Only the metadata shows the brokers. Earlier records may name one that is gone.
+    fn check_no_broker_has_id(&self) -> Result<(), Failure> {
+        let tip = self.shadow.tip();
+        let is_current = self.source.high_watermark().is_some_and(|it| tip.end().offset >= it);
+        let taken =
+            self.replica_id.filter(|id| is_current && tip.image().cluster.broker(*id).is_some());
+        taken.map_or(Ok(()), |id| {
+            let message = format!(
+                "refused: --replica-id {id} is the id of a broker. These fetches would hide that it has stopped fetching. Choose an unused id"
+            );
+            Err(Failure { message, exit_code: 3 })
+        })
     }
 
     fn is_over(&self) -> bool {

@@ -173,7 +173,10 @@ impl Report {
                 let why = self.last_trouble.as_deref().unwrap_or("nothing is committed there");
                 Err(Failure::failed(format!("nothing was followed: {why}")))
             }
-            None => Ok(()),
+            None => self.second.iter().find(|it| it.agreed == 0).map_or(Ok(()), |it| {
+                let why = it.trouble.as_deref().unwrap_or("it has not responded yet");
+                Err(Failure::failed(format!("no hash was compared with {}: {why}", it.address)))
+            }),
         }
     }
 

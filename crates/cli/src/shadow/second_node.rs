@@ -4,6 +4,7 @@ use quorate_base::Offset;
 use quorate_shadow::Replica;
 use serde_json::Value;
 use std::collections::VecDeque;
+use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -19,6 +20,8 @@ const STATES_KEPT: usize = 4096;
 pub struct SecondNode {
     address: String,
     asked: Option<Instant>,
+    /// The open question. It has its own thread, so that a node that hangs does not stop the copy.
+    question: Option<JoinHandle<Result<(Offset, String), String>>>,
     recent: VecDeque<Replica>,
     /// Offsets at which the hashes were the same.
     pub agreed: u64,
@@ -36,6 +39,7 @@ impl SecondNode {
         SecondNode {
             address: address.to_owned(),
             asked: None,
+            question: None,
             recent: VecDeque::new(),
             agreed: 0,
             last_agreed: None,
@@ -58,14 +62,22 @@ impl SecondNode {
                 self.recent.pop_front();
             }
         }
-        let pause = if self.trouble.is_some() { RETRY_INTERVAL } else { ASK_INTERVAL };
-        if self.asked.is_some_and(|at| at.elapsed() < pause) {
-            return None;
+        if let Some(question) = self.question.take_if(|it| it.is_finished()) {
+            let answer = question.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+            let held = answer.and_then(|(offset, theirs)| self.hold_against(offset, theirs));
+            self.trouble = held.as_ref().err().cloned();
+            return held.ok().flatten();
         }
-        self.asked = Some(Instant::now());
-        let held = self.ask().and_then(|(offset, theirs)| self.hold_against(offset, theirs));
-        self.trouble = held.as_ref().err().cloned();
-        held.ok().flatten()
+        let pause = if self.trouble.is_some() { RETRY_INTERVAL } else { ASK_INTERVAL };
+        if self.question.is_none() && self.asked.is_none_or(|at| at.elapsed() >= pause) {
+            self.asked = Some(Instant::now());
+            let address = self.address.clone();
+            match std::thread::Builder::new().spawn(move || ask(&address)) {
+                Ok(question) => self.question = Some(question),
+                Err(error) => self.trouble = Some(format!("cannot start a thread: {error}")),
+            }
+        }
+        None
     }
 
     fn hold_against(&mut self, offset: Offset, theirs: String) -> Result<Option<String>, String> {
@@ -84,21 +96,21 @@ impl SecondNode {
         self.differing.push(differing);
         Ok(Some(line))
     }
+}
 
-    fn ask(&self) -> Result<(Offset, String), String> {
-        let text = |error: ureq::Error| format!("{}: {error}", self.address);
-        let request = ureq::get(format!("http://{}/status?hash=1", self.address)).config();
-        let request = request.proxy(None).max_redirects(0).http_status_as_error(false);
-        let request = request.timeout_connect(Some(TIMEOUT)).timeout_recv_response(Some(TIMEOUT));
-        let mut response = request.timeout_recv_body(Some(TIMEOUT)).build().call().map_err(text)?;
-        let body = response.body_mut().with_config().limit(ANSWER_BYTES_MAX).read_to_vec();
-        let status: Value = serde_json::from_slice(&body.map_err(text)?)
-            .map_err(|_| format!("{}: no status in the answer", self.address))?;
-        let hash = &status["image_hash"];
-        match (hash["offset"].as_i64(), hash["hash"].as_str()) {
-            (Some(offset), Some(hash)) => Ok((offset, hash.to_owned())),
-            _ => Err(format!("{}: its status has no image_hash", self.address)),
-        }
+fn ask(address: &str) -> Result<(Offset, String), String> {
+    let text = |error: ureq::Error| format!("{address}: {error}");
+    let request = ureq::get(format!("http://{address}/status?hash=1")).config();
+    let request = request.proxy(None).max_redirects(0).http_status_as_error(false);
+    let request = request.timeout_connect(Some(TIMEOUT)).timeout_recv_response(Some(TIMEOUT));
+    let mut response = request.timeout_recv_body(Some(TIMEOUT)).build().call().map_err(text)?;
+    let body = response.body_mut().with_config().limit(ANSWER_BYTES_MAX).read_to_vec();
+    let status: Value = serde_json::from_slice(&body.map_err(text)?)
+        .map_err(|_| format!("{address}: no status in the answer"))?;
+    let hash = &status["image_hash"];
+    match (hash["offset"].as_i64(), hash["hash"].as_str()) {
+        (Some(offset), Some(hash)) => Ok((offset, hash.to_owned())),
+        _ => Err(format!("{address}: its status has no image_hash")),
     }
 }
 
@@ -120,7 +132,7 @@ mod tests {
         let with_length = format!("HTTP/1.1 200 OK\r\ncontent-length: {}", body.len());
         for head in [with_length, "HTTP/1.0 200 OK".to_owned()] {
             let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-            let node = SecondNode::new(&listener.local_addr().unwrap().to_string());
+            let address = listener.local_addr().unwrap().to_string();
             let server = std::thread::spawn(move || {
                 let (mut stream, _) = listener.accept().unwrap();
                 let lines = BufReader::new(&stream).lines().map(Result::unwrap);
@@ -128,7 +140,7 @@ mod tests {
                 assert_eq!(request[0], "GET /status?hash=1 HTTP/1.1");
                 stream.write_all(format!("{head}\r\n\r\n{body}").as_bytes()).unwrap();
             });
-            assert_eq!(node.ask(), Ok((7, "ab".to_owned())));
+            assert_eq!(ask(&address), Ok((7, "ab".to_owned())));
             server.join().unwrap();
         }
     }
