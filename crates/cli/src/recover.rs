@@ -390,11 +390,12 @@ fn refusals(parsed: &Parsed, plan: &Plan, probed: &[ProbeResult]) -> Vec<String>
             }
             Refusal::MajorityAvailable { here, of } => {
                 out.push(format!(
-                    "- these directories hold {} of {of} voters ({here:?}), which is a majority. Nothing is lost: \
+                    "- these directories hold {} of {of} voters ({here:?}), which is a majority. {}: \
                      start them instead. If they cannot find each other, give their addresses with --set-endpoint. Logs that were \
                      copied to new disks without quorate.vote elect a leader only if all voters run. To continue without the \
                      others, add --ignore-majority",
-                    here.len()
+                    here.len(),
+                    loss_by_a_start(plan)
                 ));
                 out.extend(before_a_start(plan));
             }
@@ -402,6 +403,18 @@ fn refusals(parsed: &Parsed, plan: &Plan, probed: &[ProbeResult]) -> Vec<String>
         }
     }
     out
+}
+
+/// Only the operator knows whether the voters' directories are old copies, if nothing shows that a longer log was committed.
+fn loss_by_a_start(plan: &Plan) -> String {
+    let (longest, mut voters) = (plan.source(), plan.candidates.iter().filter(|it| it.is_voter));
+    match voters.any(|it| it.inspection.log_end() >= longest.inspection.log_end()) {
+        true => "Nothing is lost".to_owned(),
+        false => format!(
+            "But {} has later records. If the voters' directories are old copies, only a recovery keeps those. Otherwise nothing is lost",
+            longest.directory.display()
+        ),
+    }
 }
 
 /// Refusals for the directories that show a stale broker. Those of voters cannot be left out, so they do not count.

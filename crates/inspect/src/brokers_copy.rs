@@ -4,7 +4,7 @@
 use crate::copies::foreign_snapshot;
 use crate::{InspectOptions, Inspection, LogState, Relation, compare_logs, differences, inspect};
 use quorate_base::{Epoch, NodeId, Offset, OffsetAndEpoch, RECOVERY_EPOCH_GAP, Uuid};
-use quorate_metadata::Image;
+use quorate_metadata::{Image, Partition};
 use quorate_storage::PARTITION_METADATA;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -64,12 +64,14 @@ impl BrokersCopy {
             }
             Relation::Diverged(from) => match repeated_epoch(&copy, &own) {
                 Some(epoch) => BrokersCopy::Committed(format!("it has another epoch {epoch}")),
-                None => judge_end(broker_dirs, &copy, from),
+                None => judge_end(broker, broker_dirs, &copy, from),
             },
             _ if let Some(id) = foreign_snapshot(&copy, &own) => {
-                judge_end(broker_dirs, &copy, id.offset - 1)
+                judge_end(broker, broker_dirs, &copy, id.offset - 1)
             }
-            _ if copy.end.offset > own.end.offset => judge_end(broker_dirs, &copy, own.end.offset),
+            _ if copy.end.offset > own.end.offset => {
+                judge_end(broker, broker_dirs, &copy, own.end.offset)
+            }
             _ => BrokersCopy::NothingMore,
         }
     }
@@ -100,12 +102,12 @@ fn is_of_topic(folder: &Path, id: Uuid) -> bool {
 }
 
 /// Judges the records from an offset on. A broker takes snapshots and creates partitions only for committed records.
-fn judge_end(dirs: &[PathBuf], copy: &LogState, from: Offset) -> BrokersCopy {
+fn judge_end(broker: NodeId, dirs: &[PathBuf], copy: &LogState, from: Offset) -> BrokersCopy {
     if let Some(snapshot) = copy.snapshots.iter().find(|it| it.id.offset > from) {
         return BrokersCopy::Committed(format!("it has a snapshot at {}", snapshot.id));
     }
     if let Some((before, after)) = image_before(&dirs[0], from).zip(copy.image.as_ref()) {
-        if let Some(name) = new_folder(dirs, &before, &after.image) {
+        if let Some(name) = new_folder(broker, dirs, &before, &after.image) {
             return BrokersCopy::Committed(format!("the broker has created partition {name}"));
         }
         if differences(&before, &after.image).is_empty() {
@@ -115,9 +117,15 @@ fn judge_end(dirs: &[PathBuf], copy: &LogState, from: Offset) -> BrokersCopy {
     BrokersCopy::Changes { written_ms: copy.written_ms(), from, files: newest_files(copy) }
 }
 
-/// A partition that has a folder in `dirs`, and that the log in the first of them creates at `from` or later. So that record was committed.
-pub(crate) fn created_partition(dirs: &[PathBuf], copy: &LogState, from: Offset) -> Option<String> {
-    new_folder(dirs, &image_before(dirs.first()?, from)?, &copy.image.as_ref()?.image)
+/// A partition that has a folder in `dirs`, and that the log in the first of them creates, or moves to this broker, at `from` or later.
+/// So that record was committed.
+pub(crate) fn created_partition(
+    broker: NodeId,
+    dirs: &[PathBuf],
+    copy: &LogState,
+    from: Offset,
+) -> Option<String> {
+    new_folder(broker, dirs, &image_before(dirs.first()?, from)?, &copy.image.as_ref()?.image)
 }
 
 fn image_before(dir: &Path, end: Offset) -> Option<Image> {
@@ -125,11 +133,13 @@ fn image_before(dir: &Path, end: Offset) -> Option<Image> {
     found.log.image.map(|it| it.image)
 }
 
-/// The folder of a partition that only the later image has.
-fn new_folder(dirs: &[PathBuf], before: &Image, after: &Image) -> Option<String> {
-    before.diff(after).partitions().filter(|it| it.old.is_none()).find_map(|it| {
+/// The folder of a replica that only the later image has.
+fn new_folder(broker: NodeId, dirs: &[PathBuf], before: &Image, after: &Image) -> Option<String> {
+    let is_here = |it: &Partition| it.replicas().contains(&broker);
+    before.diff(after).partitions().find_map(|it| {
+        let is_added = it.old.is_none_or(|old| !is_here(old) && it.new.is_some_and(is_here));
         let (id, index) = it.key;
-        let name = &after.topics.by_id(id)?.name;
+        let name = &after.topics.by_id(id).filter(|_| is_added)?.name;
         let is_name_reused = before.topics.by_name(name).is_some_and(|it| it.id != id);
         let name = &format!("{name}-{index}");
         // The folder of an earlier topic with this name shows nothing.
@@ -146,4 +156,32 @@ fn newest_files(log: &LogState) -> Vec<PathBuf> {
     let from = snapshot.map_or(0, |it| it.id.offset);
     let segments = log.segments.iter().filter(|it| it.end_offset > from).map(|it| &it.path);
     segments.chain(snapshot.map(|it| &it.path)).cloned().collect()
+}
+
+#[cfg(test)]
+#[test]
+fn folder_of_a_moved_replica_shows_a_commit() {
+    use quorate_protocol::records::{PartitionRecord, TopicRecord};
+    let with = |replicas: &[i32]| {
+        let (mut image, topic_id) = (Image::empty(), Uuid::from_u128(200));
+        image
+            .apply(&TopicRecord { name: "t".into(), topic_id, ..Default::default() }.into())
+            .unwrap();
+        let (replicas, isr) = (replicas.to_vec(), replicas.to_vec());
+        let partition = PartitionRecord {
+            topic_id,
+            partition_id: 0,
+            leader: isr[0],
+            replicas,
+            isr,
+            ..Default::default()
+        };
+        image.apply(&partition.into()).unwrap();
+        image
+    };
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::create_dir(dir.path().join("t-0")).unwrap();
+    let found =
+        |before| new_folder(NodeId(1), &[dir.path().to_owned()], &with(before), &with(&[1]));
+    assert_eq!([found(&[2]), found(&[2, 1])], [Some("t-0".to_owned()), None]);
 }

@@ -54,9 +54,9 @@ fn later_commit(it: &Candidate, end: OffsetAndEpoch) -> Option<String> {
     if snapshots.chain(it.inspection.committed).any(|committed| committed > end) {
         return Some("knows later records that were committed".to_owned());
     }
-    let name =
-        (log.end > end).then(|| created_partition(from_ref(&it.directory), log, end.offset))??;
-    Some(format!("has partition {name}, which was created later"))
+    let name = (log.end > end)
+        .then(|| created_partition(it.key.id, from_ref(&it.directory), log, end.offset))??;
+    Some(format!("has partition {name}, which was created or moved there later"))
 }
 
 /// What shows that a leader was elected after `epoch`.
