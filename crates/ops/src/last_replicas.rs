@@ -144,6 +144,17 @@ fn hold_with(
     }
 }
 
+/// A partition that only this broker had, and that it lacks. Kafka would create it again, empty, and would not start once the disk
+/// with the first folder is back. See [`hold`] for `lacks`.
+pub fn lost_only_replica(
+    image: &Image,
+    broker: NodeId,
+    lacks: impl Fn(&TopicPartition, Uuid) -> bool,
+) -> Option<TopicPartition> {
+    let mut alone = replicas(image, broker).filter(|(_, it)| it.replicas().len() == 1);
+    alone.find(|(name, it)| directory(it, broker).is_some_and(|it| lacks(name, it))).map(|it| it.0)
+}
+
 /// The [`hold`] of one of the `empty` brokers, which have lost all their disks. A partition that only they had has nothing left to lose.
 pub fn hold_without_disks(
     image: &Image,

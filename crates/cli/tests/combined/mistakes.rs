@@ -25,7 +25,9 @@ impl Combined {
 
     fn create_late_topic(&self) {
         let uuid = Uuid::from_u128(1_001);
-        let mut broker = SimulatedBroker::register(&self.address, CLUSTER, 1, uuid, uuid).unwrap();
+        let meta = quorate_storage::MetaProperties::load(&FileDisk, self.path("data").as_ref());
+        let disk = meta.unwrap().unwrap().directory_id.unwrap();
+        let mut broker = SimulatedBroker::register(&self.address, CLUSTER, 1, uuid, disk).unwrap();
         assert!(!broker.heartbeat().unwrap().is_fenced);
         let topic = NewTopic::assigned("late", vec![vec![1]]);
         Admin::connect(&self.address).unwrap().create_topic(topic).unwrap();

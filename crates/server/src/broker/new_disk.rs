@@ -2,7 +2,9 @@
 
 use quorate_base::{NodeId, Uuid};
 use quorate_controller::cluster_view::ClusterView;
-use quorate_ops::last_replicas::{Hold, hold, should_give_up_eligibility, without_running_replica};
+use quorate_ops::last_replicas::{
+    Hold, hold, lost_only_replica, should_give_up_eligibility, without_running_replica,
+};
 use quorate_ops::what_if::TopicPartition;
 use quorate_storage::{FileDisk, MetaProperties, PARTITION_METADATA};
 use serde_json::json;
@@ -118,11 +120,15 @@ impl DiskCheck {
         let matters = |it: &TopicPartition| {
             wait.accepted.as_ref().is_none_or(|all| !all.contains(&it.to_string()))
         };
-        if let Some(hold) =
-            hold(view, self.broker, is_settled, |it, directory| lacks(it, directory) && matters(it))
-        {
+        let is_lost = |it: &TopicPartition, directory| lacks(it, directory) && matters(it);
+        let why = match hold(view, self.broker, is_settled, is_lost) {
+            Some(hold) => Some(advise(hold, &self.home, wait.accepted.is_some())),
+            None => lost_only_replica(view.image(), self.broker, is_lost)
+                .map(|it| advise_consent(&it, &self.home)),
+        };
+        if let Some(why) = why {
             wait.has_reported = true;
-            return Err(advise(hold, &self.home, wait.accepted.is_some()));
+            return Err(why);
         }
         if wait.accepted.is_some() {
             tracing::warn!(
@@ -168,6 +174,14 @@ fn advise(hold: Hold, home: &Path, has_consent: bool) -> String {
         "log.dirs lacks a disk with partitions that this broker could come to lead. The other replicas would then delete their records. \
          Stop this node, put that disk back, and start it again. If the disk is lost for good, {next}. Only if all their other replicas \
          are lost too: touch {}. See \"A broker has a new disk\" in docs/guide/combined.md",
+        home.join(ACCEPT_LOSS).display()
+    )
+}
+
+fn advise_consent(partition: &TopicPartition, home: &Path) -> String {
+    format!(
+        "log.dirs lacks a disk with the only replica of partitions such as {partition}. The broker would create them again, without records. \
+         Stop this node, put that disk back, and start it again. If the disk is lost for good: touch {}",
         home.join(ACCEPT_LOSS).display()
     )
 }
@@ -274,6 +288,27 @@ mod tests {
         node.change(1, &[], &[1, 2]);
         let why = node.start().unwrap_err();
         assert!(why.contains("start broker 2") && why.contains(ELECTIONS), "{why}");
+    }
+
+    #[test]
+    fn loss_of_an_only_replica_needs_consent() {
+        let mut node = Node::new();
+        node.change(1, &[2], &[]);
+        let partition = PartitionRecord {
+            topic_id: TOPIC,
+            partition_id: 3,
+            replicas: vec![1],
+            isr: vec![1],
+            leader: -1,
+            directories: vec![Uuid::from_u128(202)],
+            ..Default::default()
+        };
+        node.image.apply(&partition.into()).unwrap();
+        assert!(
+            node.start().is_err_and(|it| it.contains("only replica of partitions such as a-3"))
+        );
+        fs::write(node.path(ACCEPT_LOSS), "").unwrap();
+        assert!(node.start().is_ok());
     }
 
     #[test]
