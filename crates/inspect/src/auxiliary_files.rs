@@ -163,7 +163,7 @@ pub(crate) fn check_epochs(dir: &Path, log: &LogState, findings: &mut Vec<Findin
     }
 }
 
-fn parse_epochs(text: &str) -> Result<Vec<(Epoch, Offset)>, String> {
+pub(crate) fn parse_epochs(text: &str) -> Result<Vec<(Epoch, Offset)>, String> {
     let mut lines = text.lines();
     if lines.next().map(str::trim) != Some("0") {
         return Err("its first line is not version 0".to_owned());

@@ -1,11 +1,12 @@
 //! Whether a broker's copy of the metadata log has changes that its quorum has lost. Kafka's broker truncates its copy for any
 //! leader, and sets aside the partitions that the leader does not know.
 
+use crate::auxiliary_files::parse_epochs;
 use crate::copies::foreign_snapshot;
 use crate::{InspectOptions, Inspection, LogState, Relation, compare_logs, differences, inspect};
 use quorate_base::{Epoch, NodeId, Offset, OffsetAndEpoch, RECOVERY_EPOCH_GAP, Uuid};
 use quorate_metadata::{Image, Partition};
-use quorate_storage::PARTITION_METADATA;
+use quorate_storage::{EPOCH_CHECKPOINT, PARTITION_METADATA};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
@@ -101,36 +102,75 @@ fn is_of_topic(folder: &Path, id: Uuid) -> bool {
     text.is_ok_and(|it| it.contains(&id.to_string()))
 }
 
-/// Judges the records from an offset on. A broker takes snapshots and creates partitions only for committed records.
+/// Judges the records from an offset on. A broker takes snapshots only of committed records.
 fn judge_end(broker: NodeId, dirs: &[PathBuf], copy: &LogState, from: Offset) -> BrokersCopy {
     if let Some(snapshot) = copy.snapshots.iter().find(|it| it.id.offset > from) {
         return BrokersCopy::Committed(format!("it has a snapshot at {}", snapshot.id));
     }
-    if let Some((before, after)) = image_before(&dirs[0], from).zip(copy.image.as_ref()) {
-        if let Some(name) = new_folder(broker, dirs, &before, &after.image) {
-            return BrokersCopy::Committed(format!("the broker has created partition {name}"));
-        }
-        if differences(&before, &after.image).is_empty() {
-            return BrokersCopy::NothingMore;
+    match judge_changes(broker, dirs, copy, from) {
+        Changes::None => BrokersCopy::NothingMore,
+        Changes::Committed(proof) => BrokersCopy::Committed(format!("the broker {proof}")),
+        Changes::Unproven => {
+            BrokersCopy::Changes { written_ms: copy.written_ms(), from, files: newest_files(copy) }
         }
     }
-    BrokersCopy::Changes { written_ms: copy.written_ms(), from, files: newest_files(copy) }
 }
 
-/// A partition that has a folder in `dirs`, and that the log in the first of them creates, or moves to this broker, at `from` or later.
-/// So that record was committed.
-pub(crate) fn created_partition(
+/// What the records at the end of a log do to the metadata.
+pub(crate) enum Changes {
+    None,
+    Unproven,
+    /// With what shows that, as the rest of a sentence about the node.
+    Committed(String),
+}
+
+/// Judges the records from an offset on. The first of `dirs` has the log. A broker applies only committed records to its partitions.
+pub(crate) fn judge_changes(
     broker: NodeId,
     dirs: &[PathBuf],
     copy: &LogState,
     from: Offset,
-) -> Option<String> {
-    new_folder(broker, dirs, &image_before(dirs.first()?, from)?, &copy.image.as_ref()?.image)
+) -> Changes {
+    let earlier =
+        inspect(&InspectOptions { stop_at: Some(from), ..InspectOptions::of(&dirs[0]) }).log;
+    let Some((before, after)) = earlier.image.as_ref().zip(copy.image.as_ref()) else {
+        return Changes::Unproven;
+    };
+    let (before, after) = (&before.image, &after.image);
+    if let Some(name) = new_folder(broker, dirs, before, after) {
+        Changes::Committed(format!("has created partition {name}"))
+    } else if let Some(name) = later_leader_epoch(dirs, before, after) {
+        Changes::Committed(format!("has used a later leader epoch of partition {name}"))
+    } else if differences(before, after).is_empty() {
+        Changes::None
+    } else if is_too_long_without_commit(&earlier, from) {
+        Changes::Committed("has later records of more than a minute".to_owned())
+    } else {
+        Changes::Unproven
+    }
 }
 
-fn image_before(dir: &Path, end: Offset) -> Option<Image> {
-    let found = inspect(&InspectOptions { stop_at: Some(end), ..InspectOptions::of(dir) });
-    found.log.image.map(|it| it.image)
+/// A leader that cannot commit resigns within seconds. One that was frozen may write a few more records much later.
+fn is_too_long_without_commit(log: &LogState, from: Offset) -> bool {
+    const UNCOMMITTED_MS_MAX: i64 = 60_000;
+    const RECORDS_MIN: Offset = 100;
+    let times = log.skipped_from_ms.zip(log.last_timestamp_ms);
+    times.is_some_and(|(first, last)| last.saturating_sub(first) > UNCOMMITTED_MS_MAX)
+        && log.end.offset - from >= RECORDS_MIN
+}
+
+/// A partition whose folder names a leader epoch that only the later image has.
+fn later_leader_epoch(dirs: &[PathBuf], before: &Image, after: &Image) -> Option<String> {
+    before.diff(after).partitions().find_map(|it| {
+        let later = it.old?.leader_epoch().saturating_add(1)..=it.new?.leader_epoch();
+        let name = format!("{}-{}", after.topics.by_id(it.key.0)?.name, it.key.1);
+        let has_used = |folder: PathBuf| {
+            let text = std::fs::read_to_string(folder.join(EPOCH_CHECKPOINT)).unwrap_or_default();
+            parse_epochs(&text).unwrap_or_default().iter().any(|(epoch, _)| later.contains(epoch))
+                && is_of_topic(&folder, it.key.0)
+        };
+        dirs.iter().map(|dir| dir.join(&name)).any(has_used).then_some(name)
+    })
 }
 
 /// The folder of a replica that only the later image has.
@@ -159,11 +199,14 @@ fn newest_files(log: &LogState) -> Vec<PathBuf> {
 }
 
 #[cfg(test)]
-#[test]
-fn folder_of_a_moved_replica_shows_a_commit() {
+mod tests {
+    use super::*;
     use quorate_protocol::records::{PartitionRecord, TopicRecord};
-    let with = |replicas: &[i32]| {
-        let (mut image, topic_id) = (Image::empty(), Uuid::from_u128(200));
+
+    const TOPIC: Uuid = Uuid::from_u128(200);
+
+    fn with(replicas: &[i32], leader_epoch: i32) -> Image {
+        let (mut image, topic_id) = (Image::empty(), TOPIC);
         image
             .apply(&TopicRecord { name: "t".into(), topic_id, ..Default::default() }.into())
             .unwrap();
@@ -172,16 +215,60 @@ fn folder_of_a_moved_replica_shows_a_commit() {
             topic_id,
             partition_id: 0,
             leader: isr[0],
+            leader_epoch,
             replicas,
             isr,
             ..Default::default()
         };
         image.apply(&partition.into()).unwrap();
         image
-    };
-    let dir = tempfile::tempdir().unwrap();
-    std::fs::create_dir(dir.path().join("t-0")).unwrap();
-    let found =
-        |before| new_folder(NodeId(1), &[dir.path().to_owned()], &with(before), &with(&[1]));
-    assert_eq!([found(&[2]), found(&[2, 1])], [Some("t-0".to_owned()), None]);
+    }
+
+    #[test]
+    fn folder_of_a_moved_replica_shows_a_commit() {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::create_dir(dir.path().join("t-0")).unwrap();
+        let found = |before| {
+            new_folder(NodeId(1), &[dir.path().to_owned()], &with(before, 0), &with(&[1], 0))
+        };
+        assert_eq!([found(&[2]), found(&[2, 1])], [Some("t-0".to_owned()), None]);
+    }
+
+    #[test]
+    fn used_leader_epoch_shows_a_commit() {
+        let dir = tempfile::tempdir().unwrap();
+        let folder = dir.path().join("t-0");
+        std::fs::create_dir(&folder).unwrap();
+        std::fs::write(folder.join(PARTITION_METADATA), format!("version: 0\ntopic_id: {TOPIC}"))
+            .unwrap();
+        let shows = |epoch| {
+            std::fs::write(folder.join(EPOCH_CHECKPOINT), format!("0\n2\n0 0\n{epoch} 100\n"))
+                .unwrap();
+            later_leader_epoch(&[dir.path().to_owned()], &with(&[2, 1], 3), &with(&[2, 1], 4))
+                .is_some()
+        };
+        assert_eq!([3, 4, 5].map(shows), [false, true, false]);
+    }
+
+    #[test]
+    fn records_of_minutes_were_committed() {
+        let dir = tempfile::tempdir().unwrap();
+        let folder = dir.path().join(quorate_storage::METADATA_DIR);
+        std::fs::create_dir(&folder).unwrap();
+        let is_too_long = |count: i64, apart_ms: i64| {
+            let records = [quorate_protocol::control::ControlRecord::KRaftVersion(1)];
+            // The first batch is committed, and much older.
+            let time = |at| if at == 0 { 0 } else { 1_000_000 + at * apart_ms };
+            let batch =
+                |at| quorate_protocol::batch::encode_control_batch(at, 1, time(at), &records);
+            let file = folder.join(quorate_storage::segment_file_name(0));
+            std::fs::write(file, Vec::from_iter((0..=count).flat_map(batch))).unwrap();
+            let options = InspectOptions { stop_at: Some(1), ..InspectOptions::of(dir.path()) };
+            is_too_long_without_commit(&inspect(&options).log, 1)
+        };
+        assert_eq!(
+            [is_too_long(200, 500), is_too_long(200, 5), is_too_long(3, 90_000)],
+            [true, false, false]
+        );
+    }
 }

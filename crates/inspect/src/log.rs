@@ -285,6 +285,9 @@ impl Scan<'_> {
         }
         self.apply(batch, &place);
         self.state.last_timestamp_ms = Some(batch.header.max_timestamp);
+        if self.stop_at.is_some_and(|stop| batch.base_offset() >= stop) {
+            self.state.skipped_from_ms.get_or_insert(batch.header.max_timestamp);
+        }
         self.batch_ends = OffsetAndEpoch { offset: batch.header.end_offset(), epoch };
         self.pass_snapshots();
     }

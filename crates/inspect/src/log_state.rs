@@ -68,6 +68,8 @@ pub struct LogState {
     pub end: OffsetAndEpoch,
     /// The timestamp of the last batch, in milliseconds since the Unix epoch.
     pub last_timestamp_ms: Option<i64>,
+    /// The timestamp of the first batch that the image lacks because of [`crate::InspectOptions::stop_at`].
+    pub skipped_from_ms: Option<i64>,
     /// The last LeaderChange record.
     pub leader: Option<LeaderAt>,
     /// The `kraft.version` at the end.

@@ -94,5 +94,5 @@ fn folder_of_a_later_partition_shows_a_commit() {
     append(longest, &encode_data_batch(end(longest).offset, 1, 0, &values));
     assert_eq!(proof(&golden), None, "it may be uncommitted");
     fs::create_dir(longest.root.join("orders-0")).unwrap();
-    assert!(proof(&golden).unwrap().contains("has partition orders-0"));
+    assert!(proof(&golden).unwrap().contains("has created partition orders-0"));
 }

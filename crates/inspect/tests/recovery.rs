@@ -225,9 +225,17 @@ fn a_brokers_log_may_be_the_best() {
     run(&found);
     let after = look(&controller);
     assert!(after.is_clean(), "{}", after.to_text());
-    assert_eq!(after.log_end().offset, whole.log_end().offset + 3);
+    // The controller's directory is an old copy, so the recovery also raises numbers.
+    assert!(
+        found.may_lose.iter().any(|it| it.contains("more than a minute")),
+        "{:?}",
+        found.may_lose
+    );
+    assert!(after.log_end().offset > whole.log_end().offset + 3);
     assert_eq!(after.meta().expect("formatted").node_id, NodeId(1));
-    let images = [whole, after].map(|it| it.log.image.expect("replays").image);
+    let stop_at = Some(whole.log_end().offset);
+    let kept = inspect(&InspectOptions { stop_at, ..InspectOptions::of(&controller.root) });
+    let images = [whole, kept].map(|it| it.log.image.expect("replays").image);
     assert!(images[0] == images[1]);
     // A broker has no vote.
     assert_eq!(

@@ -6,7 +6,7 @@
 
 use super::other_logs::was_recovered_since;
 use super::plan::{Candidate, Plan, is_whole};
-use crate::brokers_copy::created_partition;
+use crate::brokers_copy::{Changes, judge_changes};
 use quorate_base::{Epoch, NodeId, OffsetAndEpoch, RECOVERY_EPOCH_GAP};
 use std::collections::BTreeMap;
 use std::slice::from_ref;
@@ -54,9 +54,11 @@ fn later_commit(it: &Candidate, end: OffsetAndEpoch) -> Option<String> {
     if snapshots.chain(it.inspection.committed).any(|committed| committed > end) {
         return Some("knows later records that were committed".to_owned());
     }
-    let name = (log.end > end)
-        .then(|| created_partition(it.key.id, from_ref(&it.directory), log, end.offset))??;
-    Some(format!("has partition {name}, which was created or moved there later"))
+    let judge = || judge_changes(it.key.id, from_ref(&it.directory), log, end.offset);
+    match (log.end > end).then(judge)? {
+        Changes::Committed(proof) => Some(proof),
+        Changes::None | Changes::Unproven => None,
+    }
 }
 
 /// What shows that a leader was elected after `epoch`.
