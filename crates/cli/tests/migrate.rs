@@ -50,6 +50,7 @@ fn a_plan_refuses_what_is_unsafe_and_says_what_is_done_otherwise() {
     assert_eq!(answer.exit_code, 0, "{answer:?}");
     assert!(answer.out.contains(&format!("kafka-server-start.sh {file}")), "{answer:?}");
     answer.assert_out(0, "safe-to-stop 1 --wait --accept-outage");
+    answer.assert_out(0, "feature levels need Kafka 3.9 or");
 
     // Another cluster's directory, and a policy that only Kafka can enforce.
     let meta = node.dir().join("meta.properties");

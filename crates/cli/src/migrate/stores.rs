@@ -9,11 +9,15 @@ pub fn unreadable_for_kafka(config: &ServerConfig) -> Vec<String> {
     let listeners = config.security.listeners.iter();
     let found = listeners.filter_map(|(name, it)| Some((name, obstacle(it.tls.as_ref()?)?)));
     let text =
-        |(name, why)| format!("Kafka would not start with the key store of listener {name}: {why}");
+        |(name, why)| format!("Kafka would not start with the stores of listener {name}: {why}");
     found.map(text).collect()
 }
 
 fn obstacle(tls: &TlsSettings) -> Option<&'static str> {
+    if matches!(tls.trust, Some(StoreSource::File { kind: StoreKind::Pem, password: Some(_), .. }))
+    {
+        return Some("it allows no ssl.truststore.password for PEM. Remove that setting");
+    }
     let source = tls.keys.as_ref()?;
     let pem = match source {
         StoreSource::File { kind: StoreKind::Pem, password: Some(_), .. } => {
@@ -30,6 +34,9 @@ fn obstacle(tls: &TlsSettings) -> Option<&'static str> {
             "it reads only PKCS#8 keys. Convert the key with openssl pkcs8 -topk8 -nocrypt",
         );
     }
+    if pem.contains("BEGIN PRIVATE KEY") && tls.key_password.is_some() {
+        return Some("with ssl.key.password, it expects an encrypted key. Remove that setting");
+    }
     let has_pbes2 = pem.contains("BEGIN ENCRYPTED PRIVATE KEY")
         && load_keys(source, tls.key_password.as_ref()).is_ok();
     has_pbes2.then_some("on Java 17, it cannot decrypt this kind of key (PBES2). Use a PKCS12 store, which works with both")
@@ -42,11 +49,19 @@ fn keys_that_only_quorate_reads_are_named() {
         let file = tempfile::NamedTempFile::new().expect("a file");
         std::fs::write(&file, format!("-----BEGIN {label}-----")).expect("written");
         let path = file.path().display().to_string();
-        let settings = [("ssl.keystore.type", "PEM"), ("ssl.keystore.location", &path), more];
+        let settings = [
+            ("ssl.keystore.type", "PEM"),
+            ("ssl.keystore.location", &path),
+            ("ssl.truststore.type", "PEM"),
+            ("ssl.truststore.location", &path),
+            more,
+        ];
         let get = |key: &str| settings.iter().find(|it| it.0 == key).map(|it| it.1.to_owned());
         obstacle(&TlsSettings::read(&get, &mut Vec::new()))
     };
     assert_eq!(of("PRIVATE KEY", ("", "")), None);
     assert!(of("RSA PRIVATE KEY", ("", "")).is_some_and(|it| it.contains("PKCS#8")));
-    assert!(of("PRIVATE KEY", ("ssl.keystore.password", "x")).is_some());
+    for password in ["ssl.keystore.password", "ssl.key.password", "ssl.truststore.password"] {
+        assert!(of("PRIVATE KEY", (password, "x")).is_some_and(|it| it.contains(password)));
+    }
 }

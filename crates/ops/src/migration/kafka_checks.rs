@@ -198,6 +198,9 @@ fn check_mechanism(
         );
         findings.add(Warning, subject, text);
     }
+    if settings.kerberos.iter().any(|it| it.krb5_conf.is_some()) {
+        findings.add(Warning, subject, "Kafka ignores krb5Conf in sasl.jaas.config. Name that file in the system property java.security.krb5.conf");
+    }
     if settings.mechanism.name() == "OAUTHBEARER" && settings.oauth.jwks_url.is_some() {
         let text = "Kafka 4 needs the URLs of the issuer in the system property org.apache.kafka.sasl.oauthbearer.allowed.urls";
         findings.add(Note, subject, text);

@@ -43,15 +43,15 @@ pub(super) fn check(
         );
     }
     if to_kafka {
-        let level = observed.finalized.get(Feature::MetadataVersion.name()).copied();
-        let name = level.and_then(level_name).unwrap_or("unknown");
+        let levels = observed
+            .finalized
+            .iter()
+            .filter_map(|(name, it)| Some((Feature::from_name(name)?, *it)));
+        let release = quorate_protocol::releases::oldest_release(levels);
         findings.add(
             Note,
             QUORUM,
-            format!(
-                "metadata.version is {name}: give the directories to that release of Kafka or a \
-                 later one"
-            ),
+            format!("its feature levels need Kafka {release} or a later release"),
         );
     } else {
         findings.add(
@@ -204,4 +204,15 @@ fn check_programs(
             ),
         );
     }
+}
+
+#[cfg(test)]
+#[test]
+fn any_feature_can_need_a_later_kafka() {
+    let mut observed = crate::quorum::tests::quorum(&[]);
+    observed.finalized =
+        [("metadata.version".into(), 21), ("transaction.version".into(), 2)].into();
+    let mut findings = Findings::default();
+    check(&observed, &[], Method::InPlace, true, true, &mut findings);
+    assert!(findings.text().contains("need Kafka 4.0"), "{findings:?}");
 }
