@@ -91,6 +91,25 @@ fn controllers_that_log_in_by_scram_elect_and_elect_again() {
     assert!(!log.contains("the-secret"), "the log shows a password: {log}");
 }
 
+/// The new disk refuses the leader's calls until it has copied the password from that leader.
+#[test]
+fn new_disk_copies_the_password_and_then_votes() {
+    let controllers = format_three();
+    let mut servers = Vec::from_iter(controllers.iter().map(|it| start(it, "the-secret")));
+    controllers.iter().for_each(Controller::await_ready);
+    let at = controllers[0].leader() as usize % 3;
+    drop(servers.remove(at));
+    let dir = controllers[at].node.dir();
+    std::fs::remove_dir_all(&dir).unwrap();
+    let file = controllers[at].node.file();
+    let formatted = quorate(&["storage", "format", "-t", "cluster-A", "-c", &file, "--no-probe"]);
+    assert_eq!(formatted.exit_code, 0, "{formatted:?}");
+    let _server = start(&controllers[at], "the-secret");
+    controllers[at].await_ready();
+    let vote = || std::fs::read_to_string(dir.join("quorate.vote")).ok();
+    wait_for("it may vote again", || vote().filter(|it| !it.contains("recovering")));
+}
+
 /// The same holds for their permission: no snapshot has the ACL yet.
 #[test]
 fn controllers_that_an_acl_allows_elect_after_a_power_cut() {

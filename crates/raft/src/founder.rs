@@ -6,16 +6,19 @@
 //!
 //! A wrong address can lead any empty voter to a static quorum with the same cluster id and node ids. That log has no voter set, so
 //! the node would keep its own voters, and could win their election. An initial voter of a dynamic quorum copies no such log.
-//! A static voter copies only from a leader that knows its directory, or has called it. Another cluster's leader never calls it.
+//! A static voter waits until the leader knows its directory, or has called it. Another cluster's leader never calls it.
+//!
+//! But a new disk may need the log before it accepts any call, for a password or an ACL. So it copies after a while. It then neither
+//! votes nor leads until a leader has called it.
 
 use crate::handler::AsFollower;
 use crate::log_comparison::LeaderLog;
 use crate::mutant::mutated;
 use crate::raft::{Cx, Raft};
-use crate::role::RoleState;
+use crate::role::{Follower, RoleState};
 use crate::same_quorum::{named_voters, names_as_voter};
 use crate::static_lists::majorities_meet;
-use quorate_base::{NodeId, ReplicaKey};
+use quorate_base::{NodeId, ReplicaKey, Time};
 use quorate_protocol::batch::batches;
 use quorate_protocol::control::{ControlRecord, control_records};
 use quorate_protocol::messages::describe_quorum_response;
@@ -29,6 +32,21 @@ impl Raft {
     /// Whether `format` has made this replica a voter of a dynamic quorum, and it has no record yet.
     pub(crate) fn is_empty_initial_voter(&self) -> bool {
         !self.has_records_to_lose() && self.is_voter() && !self.history.is_static()
+    }
+
+    /// Since when this static voter has followed a leader that neither knows its directory nor has called it.
+    fn uncalled_since(&self, state: &Follower) -> Option<Time> {
+        let is_called = self.passes.is_called_by(state.leader, self.epoch)
+            || mutated!(self, TrustsAnyLeader | CopiesFromStranger);
+        state.unknown_to_leader_since.filter(|_| !is_called)
+    }
+
+    /// Whether this static voter may have copied its log from another cluster. Then its recovery must not end.
+    pub(crate) fn may_follow_stranger(&self, state: &Follower) -> bool {
+        self.voters_outdated
+            && self.is_voter()
+            && self.kraft_version() == 0
+            && (!state.has_named_voters || self.uncalled_since(state).is_some())
     }
 
     /// Whether a quorum can descend from the one that this replica has founded. `named` are its present and former voters.
@@ -83,22 +101,32 @@ impl AsFollower<'_> {
     /// True if this empty voter drops the response to a fetch, because nothing shows yet that the leader is that of its own quorum.
     pub(crate) fn waits_for_leaders_call(&mut self, cx: &mut Cx) -> bool {
         let RoleState::Follower(state) = &self.role else { return false };
-        let (leader, Some(since)) = (state.leader, state.unknown_to_leader_since) else {
+        let (leader, Some(since)) = (state.leader, self.uncalled_since(state)) else {
             return false;
         };
-        let waits = self.is_voter()
-            && !self.has_records_to_lose()
-            && !self.passes.is_called_by(leader, self.epoch)
-            && !mutated!(self, TrustsAnyLeader | CopiesFromStranger);
-        if waits && cx.now.time >= since + self.config.fetch_timeout / 2 {
-            let why = format!(
-                "this voter's log is empty, and it copies nothing from leader {leader} until that has called it and recognized it. Check \
-                 that the other voters run, that the leader reaches this node, and that no address in controller.quorum.voters leads \
-                 to another cluster"
-            );
-            self.warn_once_a_minute(cx, leader, why);
+        if !self.is_voter() || self.has_records_to_lose() {
+            return false;
         }
-        waits
+        let (now, timeout) = (cx.now.time, self.config.fetch_timeout);
+        match (self.is_recovering(), now >= since + timeout / 2) {
+            (true, true) => {
+                self.wait_for_a_leader(cx);
+                return false;
+            }
+            (true, false) => {
+                self.state_mut().into_iter().for_each(|it| it.fetch_deadline = now + timeout)
+            }
+            (false, true) => {
+                let why = format!(
+                    "this voter's log is empty, and it copies nothing from leader {leader} until that has called it. Check that the \
+                     leader reaches this node, and that no address in controller.quorum.voters leads to another cluster. If this node \
+                     refuses the leader's login, run `quorate quorum replace-controller` here"
+                );
+                self.warn_once_a_minute(cx, leader, why);
+            }
+            (false, false) => {}
+        }
+        true
     }
 }
 

@@ -101,6 +101,7 @@ impl<State> Handler<'_, State> {
     }
     may_call! {
         fn send(cx: &mut Cx, to: PeerAddress, purpose: Purpose, request: PeerRequest);
+        fn wait_for_a_leader(cx: &mut Cx);
         fn handle_bad_response(cx: &mut Cx, call: &Outstanding, why: &str);
         fn handle_error_code(cx: &mut Cx, call: &Outstanding, code: i16);
         fn handle_failed_call(cx: &mut Cx, call: &Outstanding, result: &Result<PeerResponse, RpcFailure>);

@@ -169,9 +169,14 @@ impl Raft {
         let has_changed =
             |it: &EmptyLogRecovery| !it.only_votes_lost && it.first_voters != self.voters().ids();
         if self.recovery.as_ref().is_some_and(has_changed) && !self.voters_outdated {
-            self.voters_outdated = true;
-            self.save_outdated_voters(cx);
+            self.wait_for_a_leader(cx);
         }
+    }
+
+    /// From now on, only a leader can end the recovery. That survives a restart.
+    pub(crate) fn wait_for_a_leader(&mut self, cx: &mut Cx) {
+        self.voters_outdated = true;
+        self.save_outdated_voters(cx);
     }
 
     /// Call this before the log changes. Until then, the next start sees the same loss, unless somebody has put the log back.
@@ -337,14 +342,13 @@ impl Raft {
     }
 
     /// Refused probes and fetches take turns. The only voter of a static quorum refuses each probe of a node that it does not list yet.
+    /// A leader whose disk was replaced refuses each probe until this log has its new directory.
     fn is_fetch_next(&self, to: &PeerAddress) -> bool {
         let fetches_there = match &self.role {
             RoleState::Follower(state) => self.leader_address(state.leader).as_ref() == Some(to),
-            _ => true,
+            _ => self.kraft_version() == 0,
         };
-        fetches_there
-            && self.kraft_version() == 0
-            && self.peers.last_purpose(to) == Some(Purpose::ProbeVote)
+        fetches_there && self.peers.last_purpose(to) == Some(Purpose::ProbeVote)
     }
 
     /// Tells the other voters where this log ends. They may be recovering too, and they learn the log end only from a request.
@@ -519,6 +523,7 @@ impl Raft {
             RoleState::Follower(state)
                 if state.log_matches_leader
                     && self.may_fetch_as_voter()
+                    && !self.may_follow_stranger(state)
                     && self.installing.is_none() =>
             {
                 let committed = state.leader_high_watermark;

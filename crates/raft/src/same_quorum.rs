@@ -287,7 +287,8 @@ impl AsFollower<'_> {
     /// Without them, any quorum with the same node ids could continue this log. True if a request was sent.
     pub(crate) fn request_voters(&mut self, cx: &mut Cx, to: &PeerAddress) -> bool {
         let RoleState::Follower(state) = &self.role else { return false };
-        let is_first = !state.has_named_voters && !self.has_records_to_lose();
+        let is_first =
+            !state.has_named_voters && (!self.has_records_to_lose() || self.voters_outdated);
         let is_due = is_first || state.has_fetched && cx.now.time >= self.request_voters_at;
         if !is_due || state.leader_log != LeaderLog::Same || self.kraft_version() > 0 {
             return false;

@@ -49,6 +49,7 @@ mod snapshot_pause;
 mod static_lists;
 mod transcripts;
 mod trusted_responses;
+mod uncalled_disk;
 mod uncounted;
 mod unsynced;
 mod unused_log;

@@ -143,3 +143,28 @@ fn loss_is_not_saved_before_anything_is_fetched() {
     assert!(world.run_until(LIMIT, |it| it.raft(2).role() == quorate_raft::Role::Follower));
     assert_eq!(world.nodes[&ALL[1]].disk.election, before);
 }
+
+/// The log names the leader's first directory, so the leader refuses each probe until this voter has fetched its replacement.
+#[test]
+fn leader_with_a_replaced_disk_gets_fetches_between_the_probes() {
+    let ids = [1, 2, 3].map(NodeId);
+    let (mut world, first) = settled(Kind::Dynamic, &ids);
+    let [replaced, emptied] = [1, 2].map(|it| ids[(first.0 + it - 1) as usize % 3]);
+    world.crash(replaced);
+    world.add_node(replaced, quorate_base::Uuid::from_u128(0xf000));
+    world.nodes.get_mut(&replaced).unwrap().disk.bootstrap = None;
+    world.start(replaced);
+    world.run(Duration::from_secs(5));
+    world.remove_voter(first, replaced);
+    world.run(Duration::from_secs(1));
+    world.add_voter(first, replaced);
+    world.run(Duration::from_secs(1));
+    world.step(first, quorate_raft::Event::TransferLeader { to: Some(replaced) });
+    assert!(world.run_until(Duration::from_secs(10), |it| it.leader() == Some(replaced)));
+
+    world.crash(emptied);
+    world.add_node(emptied, directory(emptied));
+    world.start(emptied);
+    let has_log = |it: &World| it.raft(emptied).log_end() == it.raft(replaced).log_end();
+    assert!(world.run_until(Duration::from_secs(20), has_log), "{:#?}", world.last_lines());
+}

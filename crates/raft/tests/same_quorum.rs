@@ -19,7 +19,7 @@ fn away_for_long() -> Replica {
 }
 
 /// Leader 2's description of voters 1, 2 and 3, with these directories.
-fn describes(named: &[ReplicaKey]) -> PeerResponse {
+pub fn describes(named: &[ReplicaKey]) -> PeerResponse {
     let PeerResponse::DescribeQuorum(mut response) = described(2, 6, None) else { unreachable!() };
     let partition = &mut response.topics[0].partitions[0];
     partition.current_voters = [1, 2, 3]
@@ -430,37 +430,6 @@ fn empty_founder_takes_no_snapshot_from_a_new_disk() {
         } else {
             assert!(warnings(&actions).contains("copies nothing"), "{actions:?}");
         }
-    }
-}
-
-/// A pass counts only once the leader at that address has recognized it: both quorums may have a leader 2 in epoch 6.
-#[test]
-fn empty_voter_copies_only_from_a_leader_that_knows_it() {
-    let mut pass = UnknownTags::default();
-    pass.insert(quorate_protocol::own_tags::PASS, vec![7; 16].into());
-    let none = UnknownTags::default();
-    let strangers = [on_disk(1, 610), on_disk(2, 620)];
-    let cases: [(&[ReplicaKey], _, _); 5] = [
-        (&strangers, &none, false),
-        (&strangers[1..], &none, false),
-        (&strangers, &pass, true),
-        (&[on_disk(1, 0xd001), on_disk(2, 620)], &none, true),
-        (&[], &none, true),
-    ];
-    for (named, echo, copies) in cases {
-        let log = LogSummary { start: 0, end: at(0, 0), epoch_starts: Vec::new() };
-        let (mut one, _) = Setup { log, state: Some(epoch(4)), ..Setup::default() }.start();
-        one.ignores_describe = true;
-        let mut call = begin_request(2, 6);
-        call.topics[0].partitions[0].unknown_tags = pass.clone();
-        let rpc = sent_describe(&one.ask(1, PeerRequest::BeginQuorumEpoch(call))).unwrap();
-        let (rpc, _) = sent_fetch(&one.respond(rpc, describes(named))).unwrap();
-        one.ms += 1100;
-        let first = showing(2, 6, batch(0, 6, 1, b"first"));
-        let actions =
-            one.respond_to_fetch(rpc, PartitionData { unknown_tags: echo.clone(), ..first });
-        assert_eq!(one.raft.log_end().offset > 0, copies, "{named:?}");
-        assert_eq!(warnings(&actions).contains("another cluster"), !copies, "{actions:?}");
     }
 }
 
