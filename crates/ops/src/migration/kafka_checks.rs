@@ -75,7 +75,12 @@ pub(super) fn check_quorum(
         observed.voters.keys().filter(stays).filter(|id| files.iter().all(|it| it.id != **id));
     let running = running.map(|id| {
         let reported = observed.info(*id).and_then(|it| settings::as_properties(it, "reported"));
-        FutureVoter { id: *id, properties: reported.unwrap_or_default(), user: None }
+        FutureVoter {
+            id: *id,
+            properties: reported.unwrap_or_default(),
+            has_file: false,
+            user: None,
+        }
     });
     let named = files.iter().map(|it| {
         // Another class may give the same login another name.
@@ -84,6 +89,7 @@ pub(super) fn check_quorum(
         FutureVoter {
             id: it.id,
             properties: it.properties.clone(),
+            has_file: true,
             user: it.user.as_deref().filter(|_| !has_builder),
         }
     });
@@ -94,6 +100,8 @@ pub(super) fn check_quorum(
 struct FutureVoter<'a> {
     id: NodeId,
     properties: Properties,
+    /// A running node does not report the value of `super.users`.
+    has_file: bool,
     /// The principal as which it calls the others, if that is known.
     user: Option<&'a str>,
 }
@@ -107,7 +115,9 @@ fn check_super_users(voters: &[FutureVoter<'_>], findings: &mut Findings) {
             continue;
         }
         let subject = format!("node {}", called.id);
-        let is_missing = |user: &&str| !get("super.users").split(';').any(|it| it.trim() == *user);
+        let is_missing = |user: &&str| {
+            called.has_file && !get("super.users").split(';').any(|it| it.trim() == *user)
+        };
         let missing =
             BTreeSet::from_iter(voters.iter().filter_map(|it| it.user).filter(is_missing));
         if !missing.is_empty() {
@@ -246,10 +256,10 @@ mod tests {
     #[test]
     fn controllers_must_be_super_users() {
         let of = |voters: [(&str, Option<&str>); 2]| {
-            let voter = |(id, (allowed, user))| {
+            let voter = |(id, (allowed, user)): (_, (&str, _))| {
                 let properties =
                     file(&format!("authorizer.class.name=A\nsuper.users={allowed}")).properties;
-                FutureVoter { id: NodeId(id), properties, user }
+                FutureVoter { id: NodeId(id), properties, has_file: !allowed.is_empty(), user }
             };
             let mut findings = Findings::default();
             check_super_users(&Vec::from_iter((1..).zip(voters).map(voter)), &mut findings);
@@ -259,7 +269,7 @@ mod tests {
         assert_eq!(of([(both, a), (both, b)]).0, []);
         assert!(of([("User:a", a), ("User:b", b)]).refuses());
         assert!(of([(both, a), ("User:b", None)]).refuses());
-        let unknown = of([(both, a), (both, None)]);
+        let unknown = of([(both, a), ("", None)]);
         assert!(!unknown.refuses() && unknown.text().contains("super.users"), "{unknown:?}");
     }
 
