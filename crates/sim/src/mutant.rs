@@ -66,7 +66,7 @@ const IN_RAFT: &[Search<quorate_raft::Mutant>] = {
         (SharesAddresses, 0..300, Some(AdvertisesWrongly)),
         (KeepsLeaderAddress, 0..300, Some(MovesTwoVoters)),
         (OwnEpochRuleDropped, 0..300, None),
-        (ReportsOutliveTerm, 0..300, Some(UpgradesAfterLostDisk)),
+        (ReportsOutliveTerm, 1000..1300, Some(UpgradesAfterLostDisk)),
         (ObserversKeepEpochs, 0..300, Some(OpensPort)),
         (IgnoresOtherQuorum, 0..300, Some(FormatsAlone)),
         (BelievesAnyEpoch, 0..300, Some(OpensPort)),
