@@ -147,11 +147,7 @@ fn authorizer_that_denies_controllers_is_found_early() {
         let plan =
             quorate(&["migrate", "plan", "--to-kafka", "-b", &open.address, "--config", &file]);
         assert_eq!(plan.out.contains("Add User:ANONYMOUS to super.users"), warns, "{plan:?}");
-        assert_eq!(
-            plan.out.contains("User:ANONYMOUS, who is not in super.users. Kafka"),
-            warns,
-            "{plan:?}"
-        );
+        assert_eq!(plan.out.contains("its super.users lacks User:ANONYMOUS"), warns, "{plan:?}");
     }
 }
 

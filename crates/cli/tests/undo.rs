@@ -508,3 +508,12 @@ fn refused_setting_leaves_the_acls_alone() {
     assert!(refused.exit_code == 1 && refused.err.contains("Nothing was changed"), "{refused:?}");
     assert_eq!(acls(&world.image().0).len(), 1);
 }
+
+#[test]
+fn later_topic_with_the_same_name_is_left_alone() {
+    let mut world = start();
+    world.admin.delete_topic("orders").unwrap();
+    world.admin.create_topic(NewTopic::assigned("orders", vec![vec![11]])).unwrap();
+    let told = world.undo(&[&world.created.to_string()]);
+    assert!(told.exit_code == 0 && !format!("{told:?}").contains("--delete"), "{told:?}");
+}

@@ -210,6 +210,11 @@ impl Plan {
                     self.obstacles
                         .push(format!("topic {} was deleted, and its records with it", old.name));
                 }
+                // Its name may be that of another topic now.
+                (None, Some(new)) if images.now.topics.by_id(new.id).is_none() => {
+                    names.insert(new.name.clone());
+                    self.restored += 1;
+                }
                 (None, Some(new)) => {
                     names.insert(new.name.clone());
                     self.obstacles.push(format!(
