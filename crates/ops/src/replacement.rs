@@ -13,6 +13,9 @@ pub const ALIVE: Duration = Duration::from_secs(5);
 /// The tolerated difference between two clocks that measure the same few seconds.
 const CLOCK_RATES: Duration = Duration::from_millis(100);
 
+/// Kafka's leader counts a fetch again when it has held it for this long, even if the sender has died meanwhile.
+const HELD: Duration = Duration::from_secs(1);
+
 /// The next step to make a controller with a new directory a voter.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Step {
@@ -53,7 +56,7 @@ pub fn next_step(observed: &ObservedQuorum, new: ReplicaKey) -> Step {
 /// True if the replica fetched after it was first looked at, `watched` ago. The leader's clock may run a little slower than
 /// this one.
 pub fn fetched_while_watched(replica: &Replica, watched: Duration) -> bool {
-    replica.since_fetch.is_some_and(|it| it + CLOCK_RATES < watched)
+    replica.since_fetch.is_some_and(|it| it + CLOCK_RATES + HELD < watched)
 }
 
 #[cfg(test)]
@@ -90,8 +93,8 @@ mod tests {
 
     #[test]
     fn dead_voter_is_not_alive_whatever_the_time_of_day_is() {
-        // It died 200 ms before the first look, and is watched for a second.
-        let watched = Duration::from_secs(1);
+        // The leader has counted its last fetch 800 ms after the first look.
+        let watched = Duration::from_secs(2);
         assert!(!fetched_while_watched(&replica(key(NodeId(3), 3), 1_200), watched));
         assert!(fetched_while_watched(&replica(key(NodeId(3), 3), 400), watched));
     }
