@@ -291,7 +291,8 @@ fn an_audit_that_cannot_be_written_stops_nobody() {
 
 #[test]
 fn wrong_usage_is_told() {
-    let cases: [(&[&str], &str); 8] = [
+    let cases: [(&[&str], &str); 9] = [
+        (&["x:1", "--since", "1h", "--until", "2h"], "--since is later than --until"),
         (&["x:1", "--follow", "--until", "1h"], "--follow does not end at --until"),
         (&[], "a log directory or HOST:PORT of a controller is expected"),
         (&["/nowhere"], "/nowhere is neither a directory nor HOST:PORT"),

@@ -189,14 +189,18 @@ impl Request {
                 "--api: Kafka has no request {api}. Names are like DeleteTopics or CreateAcls"
             ));
         }
+        let (since_ms, until_ms) = (time("since")?, time("until")?);
+        if since_ms.zip(until_ms).is_some_and(|(since, until)| since > until) {
+            return Err("--since is later than --until, so nothing can match".to_owned());
+        }
         let text = |name: &str| parsed.value(name).map(str::to_owned);
         Ok(Request {
             audits: directories.iter().cloned().chain(extra).collect(),
             directories,
             addresses,
             filter: Filter {
-                since_ms: time("since")?,
-                until_ms: time("until")?,
+                since_ms,
+                until_ms,
                 topic: text("topic"),
                 principal: text("principal"),
                 api: text("api"),

@@ -8,7 +8,7 @@ use crate::findings::{Findings, listed};
 use crate::stop_node::own_brokers;
 use quorate_base::NodeId;
 use quorate_config::connection::MechanismSettings;
-use quorate_config::{Properties, Property, parts};
+use quorate_config::{Properties, Property, parts, table};
 use std::collections::BTreeSet;
 
 /// Quorate's own settings on which an operator relies, and what happens without them.
@@ -32,13 +32,16 @@ const LOSSES: [(&str, &str); 5] = [
 const AUTHORIZER: &str = "authorizer.class.name";
 const TOKEN_HANDLER: &str = "sasl.server.callback.handler.class";
 
-/// The settings that name Java classes from outside Kafka, or providers of values.
+/// The settings that name Java classes from outside Kafka, or providers, or whose values are valid only once a provider has replaced them.
 fn plugins(properties: &Properties) -> Vec<&str> {
     let is_plugin = |it: &&Property| {
         let names_class = it.key.ends_with(".class") || it.key.ends_with(".class.name");
         let is_kafkas =
             it.value.trim().is_empty() || it.value.trim().starts_with("org.apache.kafka.");
-        names_class && !is_kafkas || it.key.starts_with("config.providers")
+        let is_provided = properties.get("config.providers").is_some()
+            && it.value.contains("${")
+            && table::find(&it.key).is_some_and(|setting| setting.check(&it.value).is_err());
+        names_class && !is_kafkas || it.key.starts_with("config.providers") || is_provided
     };
     properties.iter().filter(is_plugin).map(|it| it.key.as_str()).collect()
 }
@@ -166,8 +169,10 @@ pub(super) fn check(
         findings.add(Refusal, subject, text);
     }
     for (prefix, loss) in LOSSES {
-        let is_set =
-            |it: &Property| it.key.starts_with(prefix) && !["", "false"].contains(&it.value.trim());
+        let is_set = |it: &Property| {
+            it.key.starts_with(prefix)
+                && !["", "false"].contains(&it.value.trim().to_lowercase().as_str())
+        };
         if properties.iter().any(is_set) {
             let name = prefix.strip_suffix('.').map_or(prefix.to_owned(), |it| format!("{it}.*"));
             findings.add(Warning, subject, format!("Kafka ignores {name}: {loss}"));
@@ -178,7 +183,7 @@ pub(super) fn check(
         findings.add(
             Note,
             subject,
-            format!("not checked, because only Kafka can load these classes: {}", listed(&plugins)),
+            format!("not checked, because only Kafka can load their classes: {}", listed(&plugins)),
         );
     }
     settings::check_values(&without_plugins(properties), file.is_some(), subject, findings);
@@ -312,6 +317,12 @@ mod tests {
         let early =
             |names| checked(&format!("{AUTHORIZER}=A\nearly.start.listeners={names}")).refuses();
         assert_eq!(["", "OTHER", "CONTROLLER"].map(early), [true, true, false]);
+    }
+
+    #[test]
+    fn values_of_providers_are_left_to_kafka() {
+        assert!(checked("num.partitions=${file:/a:b}").refuses());
+        assert!(!checked("config.providers=file\nnum.partitions=${file:/a:b}").refuses());
     }
 
     #[test]
