@@ -19,6 +19,23 @@ pub fn check(config: &StorageConfig) -> Result<(), Failure> {
     check_distinct(config)
 }
 
+/// The first log directory that gives no response within the timeout for files.
+pub fn hanging_directory(config: &StorageConfig) -> Option<PathBuf> {
+    let hangs = |dir: &&PathBuf| {
+        let read = quorate_security::files::read(&dir.join(META_PROPERTIES));
+        read.is_err_and(|it| it.kind() == std::io::ErrorKind::TimedOut)
+    };
+    let of_broker = config.combined.iter().flat_map(|it| &it.broker_dirs);
+    config.log_dirs.iter().chain(of_broker).find(hangs).cloned()
+}
+
+/// For a command that would otherwise wait for such a directory without a message.
+pub fn check_none_hangs(config: &StorageConfig) -> Result<(), Failure> {
+    hanging_directory(config).map_or(Ok(()), |dir| {
+        Err(Failure::failed(format!("{} hangs. Repair or replace that disk first", dir.display())))
+    })
+}
+
 /// Refuses the folder of a log. It looks unformatted, so `format` would begin an empty quorum in it.
 fn check_not_the_log(dir: &Path) -> Result<(), Failure> {
     let is_of_log = |name: &String| {

@@ -198,5 +198,15 @@ fn directory_that_hangs_is_named() {
     let fifo = std::process::Command::new("mkfifo").arg(other.join("meta.properties")).status();
     assert!(fifo.unwrap().success());
     let dirs = format!("log.dirs={},{}", it.node.dir().display(), other.display());
-    ask(&it, &dirs).assert_out(3, &format!("{} hangs", other.display()));
+    let (file, hangs) = (it.node.file() + ".hangs", format!("{} hangs", other.display()));
+    let text = std::fs::read_to_string(it.node.file()).unwrap();
+    std::fs::write(&file, format!("{text}\n{dirs}")).unwrap();
+    // Each waits for ten seconds.
+    std::thread::scope(|scope| {
+        for command in [["migrate", "plan"], ["quorum", "replace-controller"]] {
+            let (line, hangs) = ([command, ["-b", &it.address], ["-c", &file]].concat(), &hangs);
+            scope.spawn(move || quorate(&line).assert_err(1, hangs));
+        }
+        ask(&it, &dirs).assert_out(3, &hangs);
+    });
 }

@@ -85,6 +85,9 @@ fn read(path: &str, to_kafka: bool) -> Result<NodeFile, Failure> {
     let mut file = file.ok_or_else(|| {
         Failure::usage(format!("{}: no node.id, a number from 0", path.display()))
     })?;
+    if let Ok(config) = quorate_config::StorageConfig::from_properties(&file.properties) {
+        crate::log_dirs::check_none_hangs(&config)?;
+    }
     file.directories = file.config.as_ref().map(directories).unwrap_or_default();
     Ok(file)
 }

@@ -19,9 +19,7 @@ use quorate_ops::stop_node::{
 use quorate_ops::{ObservedQuorum, keeps_vote, may_stop, missing_listener};
 use quorate_server::balancer::{BrokerAccess, broker_access};
 use quorate_server::survey::next_start::TrialStart;
-use quorate_storage::{
-    FileDisk, LOCK, META_PROPERTIES, MetaProperties, StorageError, lock_holder, read_properties,
-};
+use quorate_storage::{FileDisk, LOCK, MetaProperties, StorageError, lock_holder, read_properties};
 use serde_json::json;
 use std::cell::OnceCell;
 use std::path::{Path, PathBuf};
@@ -97,7 +95,7 @@ impl NextStart {
         let properties = read_properties(Path::new(file))?;
         let config = StorageConfig::from_properties(&properties)?;
         let server = crate::server::check_settings(&properties).map_err(|it| it.to_string());
-        let hanging = hanging_directory(&config);
+        let hanging = crate::log_dirs::hanging_directory(&config);
         let meta = hanging
             .is_none()
             .then(|| MetaProperties::load(&FileDisk, &config.metadata_dir).ok())
@@ -281,16 +279,6 @@ impl NextStart {
             }
         }
     }
-}
-
-/// The first log directory that gives no response within the timeout for files.
-fn hanging_directory(config: &StorageConfig) -> Option<PathBuf> {
-    let hangs = |dir: &&PathBuf| {
-        let read = quorate_security::files::read(&dir.join(META_PROPERTIES));
-        read.is_err_and(|it| it.kind() == std::io::ErrorKind::TimedOut)
-    };
-    let of_broker = config.combined.iter().flat_map(|it| &it.broker_dirs);
-    config.log_dirs.iter().chain(of_broker).find(hangs).cloned()
 }
 
 /// Why a server would refuse the log directories. Only the node's own machine shows that.
