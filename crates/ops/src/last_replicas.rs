@@ -189,9 +189,10 @@ pub fn should_give_up_eligibility(
     !gone.is_empty() && kept.iter().all(|(_, it)| it.leader().is_some())
 }
 
-/// The partitions of a broker for which a forced election would find no leader.
+/// The partitions of a stopped broker for which a forced election would find no leader. The broker may not be fenced yet.
 pub fn without_running_replica(view: &ClusterView<'_>, broker: NodeId) -> Vec<TopicPartition> {
-    let runs = |it: &Partition| it.replicas().iter().any(|id| view.may_lead(it, *id));
+    let runs =
+        |it: &Partition| it.replicas().iter().any(|id| *id != broker && view.may_lead(it, *id));
     replicas(view.image(), broker).filter(|(_, it)| !runs(it)).map(|(name, _)| name).collect()
 }
 

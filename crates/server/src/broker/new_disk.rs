@@ -123,13 +123,8 @@ impl DiskCheck {
         let is_lost = |it: &TopicPartition, directory| lacks(it, directory) && matters(it);
         let why = match hold(view, self.broker, is_settled, is_lost) {
             Some(hold) => Some(advise(hold, &self.home, wait.accepted.is_some())),
-            None => lost_only_replica(view.image(), self.broker, is_lost).map(|it| {
-                match view.image().cluster.broker(self.broker).is_some_and(|it| !it.fenced) {
-                    // Until then, the broker itself counts as a running replica, and no consent would.
-                    true => advise(Hold::UntilFenced, &self.home, false),
-                    false => advise_consent(&it, &self.home),
-                }
-            }),
+            None => lost_only_replica(view.image(), self.broker, is_lost)
+                .map(|it| advise_consent(&it, &self.home)),
         };
         if let Some(why) = why {
             wait.has_reported = true;
@@ -309,11 +304,9 @@ mod tests {
             ..Default::default()
         };
         node.image.apply(&partition.into()).unwrap();
-        let own =
-            |fenced| RegisterBrokerRecord { broker_id: 1, fenced, ..Default::default() }.into();
-        node.image.apply(&own(false)).unwrap();
-        assert!(node.start().is_err_and(|it| it.contains("wait a few seconds")));
-        node.image.apply(&own(true)).unwrap();
+        // Its session from before the power cut has not ended.
+        let own = RegisterBrokerRecord { broker_id: 1, fenced: false, ..Default::default() };
+        node.image.apply(&own.into()).unwrap();
         assert!(
             node.start().is_err_and(|it| it.contains("only replica of partitions such as a-3"))
         );
