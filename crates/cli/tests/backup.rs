@@ -299,44 +299,32 @@ fn older_snapshot_of_a_new_leader_is_not_copied() {
     assert_eq!(snapshots(&to).list().unwrap()[0], copied[0]);
 }
 
+/// Follows a quorum of one, with these options.
+fn shadow((node, server): &(Node, Server), options: &[&str]) -> Answer {
+    let dir = node.dir().with_file_name("shadow").display().to_string();
+    quorate(&[&["shadow", "-b", &server.await_active(), "--dir", &dir], options].concat())
+}
+
 #[test]
 fn shadow_does_not_fetch_as_a_voter() {
-    let (node, server) = lone_quorum(1);
-    let (dir, address) =
-        (node.dir().with_file_name("shadow").display().to_string(), server.await_active());
-    quorate(&["shadow", "-b", &address, "--dir", &dir, "--duration", "10s", "--replica-id", "1"])
+    shadow(&lone_quorum(1), &["--duration", "10s", "--replica-id", "1"])
         .assert_err(3, "is the id of a voter");
 }
 
 #[test]
 fn shadow_does_not_fetch_as_a_broker() {
-    let (node, server) = lone_quorum(1);
-    let (dir, address) =
-        (node.dir().with_file_name("shadow").display().to_string(), server.await_active());
-    let _broker = support::register(&address, 11);
-    quorate(&["shadow", "-b", &address, "--dir", &dir, "--duration", "30s", "--replica-id", "11"])
+    let quorum = lone_quorum(1);
+    let _broker = support::register(&quorum.1.await_active(), 11);
+    shadow(&quorum, &["--duration", "30s", "--replica-id", "11"])
         .assert_err(3, "is the id of a broker");
 }
 
 #[test]
 fn shadow_fails_if_its_second_node_never_responds() {
-    let (node, server) = lone_quorum(1);
-    let (dir, address) =
-        (node.dir().with_file_name("shadow").display().to_string(), server.await_active());
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let second = silent.local_addr().unwrap().to_string();
-    quorate(&[
-        "shadow",
-        "-b",
-        &address,
-        "--dir",
-        &dir,
-        "--duration",
-        "10s",
-        "--compare-with",
-        &second,
-    ])
-    .assert_err(1, "no hash was compared");
+    shadow(&lone_quorum(1), &["--duration", "10s", "--compare-with", &second])
+        .assert_err(1, "no hash was compared");
 }
 
 #[test]
