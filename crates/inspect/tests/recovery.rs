@@ -231,7 +231,7 @@ fn a_brokers_log_may_be_the_best() {
         "{:?}",
         found.may_lose
     );
-    assert!(after.log_end().offset > whole.log_end().offset + 3);
+    assert_eq!(after.log_end().offset, whole.log_end().offset + 3 + 16);
     assert_eq!(after.meta().expect("formatted").node_id, NodeId(1));
     let stop_at = Some(whole.log_end().offset);
     let kept = inspect(&InspectOptions { stop_at, ..InspectOptions::of(&controller.root) });

@@ -443,7 +443,7 @@ impl Plan {
                 self.obstacles.push(format!(
                     "{what} was overwritten or deleted. Its password is not stored anywhere: set it again with \
                      kafka-configs.sh --alter --entity-type users --entity-name {}",
- names::shell_word(user)
+                    names::shell_word(user)
                 ));
             } else if now.is_none() {
                 self.restored += 1;

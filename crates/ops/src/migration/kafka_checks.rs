@@ -254,7 +254,8 @@ mod tests {
     #[test]
     fn scram_counts_only_on_a_listener_with_sasl() {
         let scram = "sasl.mechanism.controller.protocol=SCRAM-SHA-512";
-        assert!(checked(&format!("{SASL}{scram}")).text().contains("KAFKA-15513"));
+        let found = checked(&format!("{SASL}{scram}"));
+        assert!(found.refuses() && found.text().contains("KAFKA-15513"), "{found:?}");
         assert_eq!(checked(scram).0, []);
     }
 
@@ -290,7 +291,9 @@ mod tests {
                 "{settings}listener.name.controller.oauthbearer.{TOKEN_HANDLER}={class}"
             ))
         };
-        assert!(!with("org.apache.kafka.H").refuses());
+        let found = with("org.apache.kafka.H");
+        assert!(!found.refuses() && found.0.len() == 2, "{found:?}");
+        assert!(["sasl.jaas.config", "allowed.urls"].iter().all(|it| found.text().contains(it)));
         assert!(with("org.apache.kafka.OAuthBearerUnsecuredValidatorCallbackHandler").refuses());
     }
 
