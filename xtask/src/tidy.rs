@@ -41,7 +41,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("operator", &["reconciler", "questions"]),
     ("kube-tests", &["interop", "operator"]),
     ("cli", &["server", "storage", "client", "inspect", "shadow", "balancer-server"]),
-    ("interop", &["balancer-server", "zookeeper-io", "controller", "linearizability", "testkit"]),
+    ("interop", &["balancer-server", "zookeeper-io", "ops", "linearizability", "testkit"]),
     ("differential", &["interop", "metadata"]),
     ("testkit", &["node", "client"]),
     ("fuzz", &["server", "inspect", "testkit"]),

@@ -154,6 +154,11 @@ impl Properties {
         self.entries.iter().find(|entry| entry.key == key)
     }
 
+    /// The value of this setting without blanks around it. Empty if the file lacks it.
+    pub fn value(&self, key: &str) -> &str {
+        self.get(key).map_or("", |it| it.value.trim())
+    }
+
     /// All settings, in the order of the file.
     pub fn iter(&self) -> impl Iterator<Item = &Property> {
         self.entries.iter()

@@ -32,6 +32,7 @@ mod controller_restarts;
 mod dashboards;
 mod default_level;
 mod fast_fencing;
+mod files_for_kafka;
 mod guide;
 mod hostile_load;
 mod kerberos;

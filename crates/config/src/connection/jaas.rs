@@ -9,6 +9,8 @@ use thiserror::Error;
 pub struct Jaas {
     /// The class of the module.
     pub module: String,
+    /// Whether Java needs quotes around a name or value that has none.
+    pub lacks_quotes: bool,
     options: BTreeMap<String, Secret>,
 }
 
@@ -23,7 +25,9 @@ pub struct JaasError(&'static str);
 impl Jaas {
     /// Reads one login module.
     pub fn parse(text: &str) -> Result<Jaas, JaasError> {
-        let mut words = tokens(text)?.into_iter();
+        let words = tokens(text)?;
+        let lacks_quotes = words.iter().any(Word::lacks_quotes);
+        let mut words = words.into_iter();
         let module = words.next().ok_or(JaasError("it is empty"))?.text;
         let flag = words.next().ok_or(JaasError("the flag is missing"))?.text;
         if !["required", "requisite", "sufficient", "optional"]
@@ -48,7 +52,7 @@ impl Jaas {
         if words.next().is_some() {
             return Err(JaasError("only one login module is possible"));
         }
-        Ok(Jaas { module, options })
+        Ok(Jaas { module, lacks_quotes, options })
     }
 
     /// The value of an option.
@@ -70,6 +74,13 @@ struct Word {
 }
 
 impl Word {
+    fn lacks_quotes(&self) -> bool {
+        let begins = |c: char| c.is_ascii_alphabetic() || "_$".contains(c) || c >= '\u{a0}';
+        let continues = |c: char| begins(c) || c.is_ascii_digit() || ".-".contains(c);
+        let is_plain = self.text.starts_with(begins) && self.text.chars().all(continues);
+        !(self.quoted || is_plain || self.is_symbol("=") || self.is_symbol(";"))
+    }
+
     fn is_symbol(&self, symbol: &str) -> bool {
         !self.quoted && self.text == symbol
     }

@@ -1,7 +1,7 @@
 //! Finds settings that work with Quorate, but not with Kafka's controller. With some of them, each step of the way back succeeds, because a
 //! running leader helps. The quorum then stops at the next restart of all controllers.
 
-use super::{Method, NodeFile, settings};
+use super::{Method, NodeFile, kafka_values, settings};
 use crate::ObservedQuorum;
 use crate::findings::Severity::{Note, Refusal, Warning};
 use crate::findings::{Findings, listed};
@@ -71,8 +71,6 @@ pub(super) fn check_quorum(
             findings.add(Refusal, &format!("node {id}"), text);
         }
     }
-    let text = "only Kafka knows all its rules for a file. Before you stop a node, run `kafka-storage.sh info --config FILE` on its machine";
-    findings.add(Note, super::QUORUM, text);
     let stays = |id: &&NodeId| method == Method::InPlace || !old.contains(id);
     let running =
         observed.voters.keys().filter(stays).filter(|id| files.iter().all(|it| it.id != **id));
@@ -113,13 +111,13 @@ struct FutureVoter<'a> {
 fn check_super_users(voters: &[FutureVoter<'_>], findings: &mut Findings) {
     let why = "Kafka knows no ACLs before it has a leader, so the quorum would stop at the next restart of all controllers";
     for called in voters {
-        let get = |name| called.properties.get(name).map(|it| it.value.trim()).unwrap_or_default();
-        if get(AUTHORIZER).is_empty() {
+        if called.properties.value(AUTHORIZER).is_empty() {
             continue;
         }
         let subject = format!("node {}", called.id);
         let is_missing = |user: &&str| {
-            called.has_file && !get("super.users").split(';').any(|it| it.trim() == *user)
+            called.has_file
+                && !called.properties.value("super.users").split(';').any(|it| it.trim() == *user)
         };
         let missing =
             BTreeSet::from_iter(voters.iter().filter_map(|it| it.user).filter(is_missing));
@@ -143,7 +141,7 @@ pub(super) fn check(
     subject: &str,
     findings: &mut Findings,
 ) {
-    let get = |name: &str| properties.get(name).map(|it| it.value.trim()).unwrap_or_default();
+    let get = |name: &str| properties.value(name);
     let listener = parts(get("controller.listener.names")).next().unwrap_or_default();
     let mut protocols =
         parts(get("listener.security.protocol.map")).filter_map(|it| it.split_once(':'));
@@ -186,7 +184,19 @@ pub(super) fn check(
             format!("not checked, because only Kafka can load their classes: {}", listed(&plugins)),
         );
     }
-    settings::check_values(&without_plugins(properties), file.is_some(), subject, findings);
+    let unchecked = kafka_values::unchecked(properties);
+    if !unchecked.is_empty() {
+        let text = format!(
+            "only Kafka knows the limits of {}. Before you stop this node, run `kafka-storage.sh info --config FILE` on its machine",
+            listed(&unchecked)
+        );
+        findings.add(Note, subject, text);
+    }
+    let properties = &without_plugins(properties);
+    settings::check_values(properties, file.is_some(), subject, findings);
+    for why in kafka_values::obstacles(properties) {
+        findings.add(Refusal, subject, format!("Kafka would not start: {why}"));
+    }
     let Some(file) = file else { return };
     file.unreadable_for_kafka.iter().for_each(|it| findings.add(Refusal, subject, it));
     for (listener, security) in file.config.iter().flat_map(|it| &it.security.listeners) {
@@ -204,9 +214,7 @@ fn check_mechanism(
     findings: &mut Findings,
 ) {
     let prefix = format!("listener.name.{listener}.{}.", settings.mechanism.name()).to_lowercase();
-    let get = |name: &str| {
-        properties.get(&format!("{prefix}{name}")).map(|it| it.value.trim()).unwrap_or_default()
-    };
+    let get = |name: &str| properties.value(&format!("{prefix}{name}"));
     if get("sasl.jaas.config").is_empty() {
         let text = format!(
             "Kafka starts only with {prefix}sasl.jaas.config, or with a JAAS file in java.security.auth.login.config"
@@ -313,7 +321,7 @@ mod tests {
         let plain = format!(
             "{SASL}sasl.enabled.mechanisms=PLAIN\nsasl.mechanism.controller.protocol=PLAIN\n"
         );
-        let jaas = "sasl.jaas.config=PlainLoginModule required username=c password=p user_c=p;";
+        let jaas = "sasl.jaas.config=a.PlainLoginModule required username=c password=p user_c=p;";
         let prefixed = "listener.name.controller.plain.";
         assert!(checked(&format!("{plain}{jaas}")).text().contains(prefixed));
         assert_eq!(checked(&format!("{plain}{prefixed}{jaas}")).0, []);

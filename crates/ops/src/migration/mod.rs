@@ -2,6 +2,7 @@
 
 mod directory_checks;
 mod kafka_checks;
+mod kafka_values;
 mod metadata_checks;
 mod quorum_checks;
 mod settings;
@@ -271,10 +272,17 @@ fn check_id(image: &Image, file: &NodeFile, findings: &mut Findings) {
     }
 }
 
+/// What `plan --to-kafka` says about the settings of one file, without a quorum.
+pub fn check_for_kafka(file: &NodeFile) -> Findings {
+    let mut findings = Findings::default();
+    kafka_checks::check(&file.properties, Some(file), &format!("node {}", file.id), &mut findings);
+    findings
+}
+
 fn check_file(observed: &ObservedQuorum, file: &NodeFile, to_kafka: bool, findings: &mut Findings) {
     let subject = format!("node {}", file.id);
     match to_kafka {
-        true => kafka_checks::check(&file.properties, Some(file), &subject, findings),
+        true => findings.0.extend(check_for_kafka(file).0),
         false => settings::check(&file.properties, true, &subject, findings),
     }
     if let Some(why) = &file.failed_trial {

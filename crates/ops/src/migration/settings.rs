@@ -18,16 +18,15 @@ pub(super) fn check(
     subject: &str,
     findings: &mut Findings,
 ) {
-    let get = |name: &str| properties.get(name).map(|it| it.value.trim()).unwrap_or_default();
     for name in REPORTERS {
-        if !get(name).is_empty() {
+        if !properties.value(name).is_empty() {
             findings.add(
                 Warning,
                 subject,
                 format!(
                     "{name}={}: Java classes are not loaded; set quorate.http.listener and scrape \
                      /metrics instead, under the same names",
-                    get(name)
+                    properties.value(name)
                 ),
             );
         }
@@ -35,7 +34,8 @@ pub(super) fn check(
     let ignored = properties
         .iter()
         .filter(|it| table::is_ignored(&it.key) && !REPORTERS.contains(&it.key.as_str()));
-    let is_unread = |key: &&str| !secures_listener(key, get("controller.listener.names"));
+    let is_unread =
+        |key: &&str| !secures_listener(key, properties.value("controller.listener.names"));
     let ignored: Vec<&str> = ignored.map(|it| it.key.as_str()).filter(is_unread).collect();
     if !ignored.is_empty() {
         findings.add(
@@ -54,8 +54,7 @@ pub(super) fn check_values(
     subject: &str,
     findings: &mut Findings,
 ) {
-    let get = |name: &str| properties.get(name).map(|it| it.value.trim()).unwrap_or_default();
-    if get("zookeeper.metadata.migration.enable").eq_ignore_ascii_case("true") {
+    if properties.value("zookeeper.metadata.migration.enable").eq_ignore_ascii_case("true") {
         findings.add(
             Refusal,
             subject,
