@@ -9,6 +9,7 @@ use quorate_metadata::{Image, Partition};
 use quorate_storage::{EPOCH_CHECKPOINT, PARTITION_METADATA};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 /// What a broker would give up if it followed a quorum.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -39,8 +40,13 @@ pub enum BrokersCopy {
 
 impl BrokersCopy {
     /// Compares the `log.dirs` of a stopped broker with the directory of a controller that has caught up. The first of
-    /// `broker_dirs` has the copy.
-    pub fn compare(broker: NodeId, broker_dirs: &[PathBuf], controller_dir: &Path) -> BrokersCopy {
+    /// `broker_dirs` has the copy. `fetch_timeout` is that of the controllers.
+    pub fn compare(
+        broker: NodeId,
+        broker_dirs: &[PathBuf],
+        controller_dir: &Path,
+        fetch_timeout: Duration,
+    ) -> BrokersCopy {
         let Some(first) = broker_dirs.first() else { return BrokersCopy::NothingMore };
         let copy = inspect(&InspectOptions::of(first)).log;
         if copy.end.offset == 0 && !copy.names_voter(broker) {
@@ -56,6 +62,7 @@ impl BrokersCopy {
             return BrokersCopy::BeforeRebuild { end: copy.end, files: newest_files(&copy) };
         }
         let own = own.log;
+        let judge = |from| judge_end(broker, broker_dirs, &copy, from, fetch_timeout);
         match relation {
             Relation::Different(at) => {
                 BrokersCopy::Committed(format!("it has another record at {at}"))
@@ -65,14 +72,10 @@ impl BrokersCopy {
             }
             Relation::Diverged(from) => match repeated_epoch(&copy, &own) {
                 Some(epoch) => BrokersCopy::Committed(format!("it has another epoch {epoch}")),
-                None => judge_end(broker, broker_dirs, &copy, from),
+                None => judge(from),
             },
-            _ if let Some(id) = foreign_snapshot(&copy, &own) => {
-                judge_end(broker, broker_dirs, &copy, id.offset - 1)
-            }
-            _ if copy.end.offset > own.end.offset => {
-                judge_end(broker, broker_dirs, &copy, own.end.offset)
-            }
+            _ if let Some(id) = foreign_snapshot(&copy, &own) => judge(id.offset - 1),
+            _ if copy.end.offset > own.end.offset => judge(own.end.offset),
             _ => BrokersCopy::NothingMore,
         }
     }
@@ -103,14 +106,28 @@ fn is_of_topic(folder: &Path, id: Uuid) -> bool {
 }
 
 /// Judges the records from an offset on. A broker takes snapshots only of committed records.
-fn judge_end(broker: NodeId, dirs: &[PathBuf], copy: &LogState, from: Offset) -> BrokersCopy {
+fn judge_end(
+    broker: NodeId,
+    dirs: &[PathBuf],
+    copy: &LogState,
+    from: Offset,
+    fetch_timeout: Duration,
+) -> BrokersCopy {
     if let Some(snapshot) = copy.snapshots.iter().find(|it| it.id.offset > from) {
         return BrokersCopy::Committed(format!("it has a snapshot at {}", snapshot.id));
     }
     match judge_changes(broker, dirs, copy, from) {
         Changes::None => BrokersCopy::NothingMore,
         Changes::Committed(proof) => BrokersCopy::Committed(format!("the broker {proof}")),
-        Changes::Unproven => {
+        Changes::Lasting { time, shrink_isr }
+            if is_worth_a_wait(time, shrink_isr, fetch_timeout) =>
+        {
+            BrokersCopy::Committed(format!(
+                "the broker has later records of {} s, in which a replica leaves an ISR",
+                time.as_secs()
+            ))
+        }
+        Changes::Unproven | Changes::Lasting { .. } => {
             BrokersCopy::Changes { written_ms: copy.written_ms(), from, files: newest_files(copy) }
         }
     }
@@ -120,6 +137,12 @@ fn judge_end(broker: NodeId, dirs: &[PathBuf], copy: &LogState, from: Offset) ->
 pub(crate) enum Changes {
     None,
     Unproven,
+    /// No proof, but many records over this time. Only a leader that does not resign writes them without a commit.
+    Lasting {
+        time: Duration,
+        /// Whether they take a replica out of an ISR. Without them, that replica could lead, and the others would truncate theirs.
+        shrink_isr: bool,
+    },
     /// With what shows that, as the rest of a sentence about the node.
     Committed(String),
 }
@@ -143,20 +166,35 @@ pub(crate) fn judge_changes(
         Changes::Committed(format!("has used a later leader epoch of partition {name}"))
     } else if differences(before, after).is_empty() {
         Changes::None
-    } else if is_too_long_without_commit(&earlier, from) {
-        Changes::Committed("has later records of more than a minute".to_owned())
+    } else if let Some(time) = lasting_time(&earlier, from) {
+        Changes::Lasting { time, shrink_isr: shrinks_isr(before, after) }
     } else {
         Changes::Unproven
     }
 }
 
-/// A leader that cannot commit resigns within seconds. One that was frozen may write a few more records much later.
-fn is_too_long_without_commit(log: &LogState, from: Offset) -> bool {
+/// The time over which the records from an offset on were written, if that is long. A leader that was frozen may write a few much later.
+fn lasting_time(log: &LogState, from: Offset) -> Option<Duration> {
     const UNCOMMITTED_MS_MAX: i64 = 60_000;
     const RECORDS_MIN: Offset = 100;
-    let times = log.skipped_from_ms.zip(log.last_timestamp_ms);
-    times.is_some_and(|(first, last)| last.saturating_sub(first) > UNCOMMITTED_MS_MAX)
-        && log.end.offset - from >= RECORDS_MIN
+    let ms = log.last_timestamp_ms?.saturating_sub(log.skipped_from_ms?);
+    (ms > UNCOMMITTED_MS_MAX && log.end.offset - from >= RECORDS_MIN)
+        .then(|| Duration::from_millis(ms.unsigned_abs()))
+}
+
+fn shrinks_isr(before: &Image, after: &Image) -> bool {
+    let complete = |it: &Partition| Vec::from_iter(it.isr().iter().chain(it.elr()).copied());
+    let mut changed = before
+        .diff(after)
+        .partitions()
+        .filter_map(|it| Some((complete(it.old?), complete(it.new?))));
+    changed.any(|(old, new)| old.iter().any(|id| !new.contains(id)))
+}
+
+/// Whether a broker must wait for records that last this long. A leader resigns after one and a half fetch timeouts without a majority.
+/// But an only voter never does, even while its disk hangs. So the broker waits only if its start could lose records of partitions.
+fn is_worth_a_wait(time: Duration, shrink_isr: bool, fetch_timeout: Duration) -> bool {
+    shrink_isr && time > fetch_timeout.saturating_mul(3)
 }
 
 /// A partition whose folder names a leader epoch that only the later image has.
@@ -251,6 +289,15 @@ mod tests {
     }
 
     #[test]
+    fn broker_waits_for_lasting_records_only_if_they_shrink_an_isr() {
+        let waits = |after: &[i32], fetch_seconds| {
+            let shrinks = shrinks_isr(&with(&[1, 2], 0), &with(after, 1));
+            is_worth_a_wait(Duration::from_secs(90), shrinks, Duration::from_secs(fetch_seconds))
+        };
+        assert_eq!([waits(&[1], 2), waits(&[2, 1], 2), waits(&[1], 60)], [true, false, false]);
+    }
+
+    #[test]
     fn records_of_minutes_were_committed() {
         let dir = tempfile::tempdir().unwrap();
         let folder = dir.path().join(quorate_storage::METADATA_DIR);
@@ -264,7 +311,7 @@ mod tests {
             let file = folder.join(quorate_storage::segment_file_name(0));
             std::fs::write(file, Vec::from_iter((0..=count).flat_map(batch))).unwrap();
             let options = InspectOptions { stop_at: Some(1), ..InspectOptions::of(dir.path()) };
-            is_too_long_without_commit(&inspect(&options).log, 1)
+            lasting_time(&inspect(&options).log, 1).is_some()
         };
         assert_eq!(
             [is_too_long(200, 500), is_too_long(200, 5), is_too_long(3, 90_000)],

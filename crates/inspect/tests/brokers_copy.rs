@@ -31,7 +31,12 @@ fn snapshot_stays_protected_while_the_quorum_grows_past_it() {
     let broker = Golden::new("4.3.0/controller-2");
     let is_protected = |own: &Golden| {
         matches!(
-            BrokersCopy::compare(NodeId(101), from_ref(&broker.root), &own.root),
+            BrokersCopy::compare(
+                NodeId(101),
+                from_ref(&broker.root),
+                &own.root,
+                std::time::Duration::from_secs(2)
+            ),
             BrokersCopy::Committed(_)
         )
     };

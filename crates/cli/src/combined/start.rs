@@ -100,7 +100,14 @@ fn no_program(node: &CombinedNode) -> String {
 fn protect_brokers_copy(node: &CombinedNode) -> Result<Option<String>, String> {
     const GUIDE: &str = "See \"The broker has newer metadata\" in docs/guide/combined.md";
     let dir = &node.broker_dirs[0];
-    match BrokersCopy::compare(node.broker_id, &node.broker_dirs, &node.controller_dir) {
+    let config = quorate_config::ServerConfig::from_properties(&node.controller);
+    let fetch_timeout = config.map(|it| it.quorum.fetch_timeout).unwrap_or_default();
+    match BrokersCopy::compare(
+        node.broker_id,
+        &node.broker_dirs,
+        &node.controller_dir,
+        fetch_timeout,
+    ) {
         BrokersCopy::NothingMore => Ok(None),
         BrokersCopy::OwnQuorum => Err(format!(
             "its metadata log in {} names the broker as a voter, so it could lead a quorum of its own, and set aside its partitions. \

@@ -57,6 +57,7 @@ fn later_commit(it: &Candidate, end: OffsetAndEpoch) -> Option<String> {
     let judge = || judge_changes(it.key.id, from_ref(&it.directory), log, end.offset);
     match (log.end > end).then(judge)? {
         Changes::Committed(proof) => Some(proof),
+        Changes::Lasting { .. } => Some("has later records of more than a minute".to_owned()),
         Changes::None | Changes::Unproven => None,
     }
 }
