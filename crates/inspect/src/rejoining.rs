@@ -66,7 +66,11 @@ impl Rejoining {
             return Ok(Some("was formatted with first voters, as if the quorum were new".into()));
         }
         if !has_batches && committed == 0 {
-            return Ok(None);
+            // Such a voter copies nothing before the leader's call, which it may refuse without the log. A new disk does.
+            let is_founder =
+                !self.is_known && found.vote.static_voters().is_some() && !found.is_recovering();
+            return Ok(is_founder
+                .then(|| "has helped to found the quorum, but has none of its records".into()));
         }
         // The quorum's own voter can hold another log too, if an old copy of another voter's disk was restored.
         let why = match compare()? {
@@ -208,6 +212,19 @@ fn log_that_its_controller_keeps_is_set_aside() {
         why.is_some_and(|it| it.contains("has voted"))
     };
     assert!(voted_in(4) && !voted_in(3));
+}
+
+#[cfg(test)]
+#[test]
+fn static_founder_without_records_is_set_aside() {
+    let is_set_aside = |recovering| {
+        let (mut found, voters) = (Inspection::default(), NodeId::list(&[1, 2, 3]));
+        found.vote.own =
+            Some(quorate_storage::ElectionState { voters, recovering, ..Default::default() });
+        let node = Rejoining { id: NodeId(1), is_known: false, leader: None, leader_epoch: 3 };
+        node.why_set_aside(&found, || Ok::<_, ()>(Relation::Copies)).unwrap().is_some()
+    };
+    assert_eq!([false, true].map(is_set_aside), [true, false]);
 }
 
 #[cfg(test)]
