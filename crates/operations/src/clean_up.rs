@@ -99,8 +99,9 @@ fn old_tasks(view: &View<'_>) -> Vec<Key> {
         contents.operations.iter().map(|(id, (_, it))| (it.finished_ms, *id)).collect();
     finished.sort_unstable_by(|a, b| b.cmp(a));
     let mut used: BTreeSet<TaskId> = BTreeSet::new();
-    let needed =
-        Restricted::new(contents).reasons(|broker| view.cluster.brokers.contains_key(broker));
+    let may_exist =
+        |it: &NodeId| view.cluster.lacks_fenced || view.cluster.brokers.contains_key(it);
+    let needed = Restricted::new(contents).reasons(may_exist);
     for (index, (finished_ms, id)) in finished.into_iter().enumerate() {
         let age = age(finished_ms);
         let is_new = age <= keep && (index < view.settings.tasks_max || age <= keep_always);

@@ -77,6 +77,8 @@ pub const FOLLOWER_REPLICAS: &str = "follower.replication.throttled.replicas";
 pub struct ObservedCluster {
     /// All registered brokers.
     pub brokers: BTreeMap<NodeId, ObservedBroker>,
+    /// Whether `brokers` lacks the fenced ones that have no replicas. Kafka 3.9 cannot list them.
+    pub lacks_fenced: bool,
     /// All partitions, those of internal topics included.
     pub partitions: BTreeMap<TopicPartition, ObservedPartition>,
     /// The requested entries, if the broker or topic has its own dynamic value. Inherited and static values are not listed.

@@ -62,8 +62,8 @@ pub(crate) fn stop(
     }
 }
 
-/// Removes the throttles. Once they are gone, the operation ends. Those that Kafka refuses to remove stay in the owner's record,
-/// and it tries again while no operation runs.
+/// Removes the throttles. Once they are gone, the operation ends. Those that Kafka refuses to remove, or that a broker with old
+/// metadata still shows, stay in the owner's record, and it tries again while no operation runs.
 pub(crate) fn finish(
     view: &View<'_>,
     phase: OperationPhase,
@@ -71,7 +71,7 @@ pub(crate) fn finish(
     decision: &mut Decision,
 ) {
     remove_throttles(view, decision);
-    decision.owner.next.retain(|it| view.refusal(it).is_none());
+    decision.owner.next.retain(|it| view.refusal(it).is_none() && !view.refused.is_done_unseen(it));
     if decision.owner.next.is_empty() {
         operation.phase = phase;
         operation.activity = Phase::Idle;

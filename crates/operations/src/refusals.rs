@@ -20,6 +20,8 @@ pub(crate) struct Refusals {
     failed: BTreeMap<KafkaRequest, (u8, String)>,
     /// Entries that Kafka has accepted and no observation has shown: how many times they were set, and the value.
     unshown: BTreeMap<ConfigKey, (u8, String)>,
+    /// Entries that observations still show: how many times Kafka has accepted their removal.
+    still_shown: BTreeMap<ConfigKey, u8>,
 }
 
 impl Refusals {
@@ -34,10 +36,15 @@ impl Refusals {
                 self.failed.remove(&request);
                 match request {
                     KafkaRequest::SetConfig(key, value) => {
+                        self.still_shown.remove(&key);
                         let entry = self.unshown.entry(key).or_default();
                         *entry = (entry.0.saturating_add(1), value);
                     }
-                    KafkaRequest::RemoveConfig(key) => drop(self.unshown.remove(&key)),
+                    KafkaRequest::RemoveConfig(key) => {
+                        self.unshown.remove(&key);
+                        let count = self.still_shown.entry(key).or_default();
+                        *count = count.saturating_add(1);
+                    }
                     _ => {}
                 }
                 return None;
@@ -58,6 +65,7 @@ impl Refusals {
     /// this adds the entries that were never shown. Otherwise nobody would remove them.
     pub fn compare(&mut self, cluster: &mut ObservedCluster, is_stopping: bool) {
         self.unshown.retain(|key, _| !cluster.configs.contains_key(key));
+        self.still_shown.retain(|key, _| cluster.configs.contains_key(key));
         let unshown = self.unshown.iter().filter(|_| is_stopping);
         cluster.configs.extend(unshown.map(|(key, (_, value))| (key.clone(), value.clone())));
     }
@@ -67,11 +75,18 @@ impl Refusals {
         self.unshown.values().any(|(count, _)| *count >= QUICK_REPEATS_MAX)
     }
 
+    /// Whether Kafka has accepted this removal again and again, and a broker with old metadata still shows the entry.
+    pub fn is_done_unseen(&self, request: &KafkaRequest) -> bool {
+        let KafkaRequest::RemoveConfig(key) = request else { return false };
+        self.still_shown.get(key).is_some_and(|count| *count >= QUICK_REPEATS_MAX)
+    }
+
     /// For tests that compare states, that lose too few responses to reach the limit, and whose brokers never lag.
     #[cfg(feature = "mutants")]
     pub fn forget_small_counts(&mut self) {
         self.failed.retain(|_, (count, _)| *count >= REFUSAL);
         self.unshown.clear();
+        self.still_shown.clear();
     }
 
     /// Why the last attempt has failed. `None`: there was none, or it has succeeded.

@@ -29,6 +29,8 @@ pub(crate) struct Restricted {
     pub demoted: BTreeMap<NodeId, TaskId>,
     emptied_disks: BTreeMap<(NodeId, String), TaskId>,
     own_cordons: Vec<NodeId>,
+    /// For each operation that has restricted a broker: the one that has added this broker again, if any.
+    lifted_by: BTreeMap<(TaskId, NodeId), Option<TaskId>>,
 }
 
 impl Restricted {
@@ -49,12 +51,14 @@ impl Restricted {
             match &approval.call.parameters.request {
                 Request::RemoveBrokers(brokers) => {
                     restricted.removed.extend(brokers.iter().map(|it| (*it, id)));
+                    restricted.lifted_by.extend(brokers.iter().map(|it| ((id, *it), None)));
                 }
                 // Self-healing relieves a slow broker only for a while. No administrator would know that it has to be
                 // added again.
                 Request::DemoteBrokers(_) if approval.call.client == Call::SELF_HEALING => {}
                 Request::DemoteBrokers(brokers) => {
                     restricted.demoted.extend(brokers.iter().map(|it| (*it, id)));
+                    restricted.lifted_by.extend(brokers.iter().map(|it| ((id, *it), None)));
                 }
                 Request::RemoveDisks(disks) => {
                     restricted.emptied_disks.extend(disks.iter().map(|it| (it.clone(), id)));
@@ -62,6 +66,11 @@ impl Restricted {
                 Request::AddBrokers(brokers) => {
                     restricted.removed.retain(|it, _| !brokers.contains(it));
                     restricted.demoted.retain(|it, _| !brokers.contains(it));
+                    for (_, by) in
+                        restricted.lifted_by.iter_mut().filter(|((_, it), _)| brokers.contains(it))
+                    {
+                        *by = Some(id);
+                    }
                 }
                 _ => {}
             }
@@ -86,10 +95,13 @@ impl Restricted {
         }
     }
 
-    /// The operations that must not be deleted, because they restrict a broker that still exists.
+    /// The operations that must not be deleted, because they restrict a broker that may still exist, or end a part of such an
+    /// operation.
     pub fn reasons(&self, exists: impl Fn(&NodeId) -> bool) -> BTreeSet<TaskId> {
         let disks = self.emptied_disks.iter().map(|((broker, _), id)| (broker, id));
         let all = self.removed.iter().chain(&self.demoted).chain(disks);
-        all.filter(|(broker, _)| exists(broker)).map(|(_, id)| *id).collect()
+        let kept = BTreeSet::from_iter(all.filter(|(broker, _)| exists(broker)).map(|(_, id)| *id));
+        let lifts = self.lifted_by.iter().filter(|((id, _), _)| kept.contains(id));
+        lifts.filter_map(|(_, by)| *by).chain(kept.iter().copied()).collect()
     }
 }

@@ -158,6 +158,7 @@ pub struct ReportSummary {
     /// Partitions that only get another leader.
     pub leader_moves: u64,
     /// Topics that stay as they are.
+    /// Of very many, only the first 250 kB are listed.
     pub excluded_topics: Vec<String>,
     /// Cruise Control's score of the cluster before the plan, 0 to 100.
     pub score_before: f64,

@@ -324,8 +324,12 @@ pub fn observed_cluster(state: &ClusterState) -> ObservedCluster {
     let brokers = brokers
         .map(|(id, it)| (*id, ObservedBroker { is_alive: it.is_alive, rack: it.rack.clone() }));
     let cordoned = state.cordoned().into_iter().collect();
-    let mut observed =
-        ObservedCluster { brokers: brokers.collect(), cordoned, ..Default::default() };
+    let mut observed = ObservedCluster {
+        brokers: brokers.collect(),
+        lacks_fenced: state.lacks_fenced,
+        cordoned,
+        ..Default::default()
+    };
     for (topic, info) in &state.topics {
         for (partition, it) in (0..).zip(&info.partitions) {
             let key = TopicPartition { topic: topic.clone(), partition };

@@ -86,6 +86,8 @@ pub struct TopicInfo {
 pub struct ClusterState {
     /// All brokers, including fenced ones.
     pub brokers: BTreeMap<NodeId, BrokerInfo>,
+    /// Whether `brokers` lacks the fenced ones that have no replicas. Kafka 3.9 cannot list them.
+    pub lacks_fenced: bool,
     /// All topics, including internal ones.
     pub topics: BTreeMap<String, TopicInfo>,
     /// Topics that this user may not describe. They are read only for a plan.
@@ -158,6 +160,7 @@ impl StateReader {
         let (described, has_fenced) = describe_cluster(links, responder)?;
         let mut state = ClusterState {
             brokers: brokers(&metadata, &described, has_fenced),
+            lacks_fenced: !has_fenced,
             topics: topics(&metadata),
             hidden_topics: BTreeSet::new(),
             controller: NodeId::known(metadata.controller_id),

@@ -44,6 +44,8 @@ pub struct Driver {
     pub is_slow: bool,
     /// Responses that Kafka gives instead of success.
     pub refuses: Option<String>,
+    /// This broker gets no new metadata, so it shows entries that were removed.
+    pub stale: Option<NodeId>,
     pub has_exited: bool,
     /// Brokers that the last plan had to leave out.
     pub restrictions: Restrictions,
@@ -125,6 +127,7 @@ impl Driver {
             is_busy: false,
             is_slow: false,
             refuses: None,
+            stale: None,
             has_exited: false,
             restrictions: Restrictions::default(),
             observed_entries: 0,
@@ -371,6 +374,7 @@ impl Driver {
             KafkaRequest::SetConfig(key, value) => {
                 self.cluster.configs.insert(key.clone(), value.clone());
             }
+            KafkaRequest::RemoveConfig(ConfigKey::Broker(id, _)) if self.stale == Some(*id) => {}
             KafkaRequest::RemoveConfig(key) => {
                 self.cluster.configs.remove(key);
             }

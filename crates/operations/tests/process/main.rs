@@ -8,6 +8,7 @@ mod outdated;
 mod pacing;
 mod rebuild;
 mod replacements;
+mod restrictions;
 mod waiting;
 
 use driver::{Coordinator, Driver, call, partition};

@@ -97,3 +97,20 @@ fn move_of_another_administrator_fails_no_removal() {
     assert_eq!(driver.status(task).status, TaskStatus::Executing);
     assert!(waiting(&mut driver).contains("another administrator"));
 }
+
+#[test]
+fn stop_ends_while_a_broker_still_shows_its_throttle() {
+    let (mut driver, mut run) = (cluster_to_drain(), removal());
+    driver.holds_moves = true;
+    run.parameters.limits.throttle_bytes_per_second = Some(1000);
+    let task = driver.task(ClientRequest::Run(run)).id;
+    driver.pass(MINUTE);
+    driver.stale = Some(NodeId(1));
+    driver.respond(ClientRequest::Stop).unwrap();
+    driver.pass(MINUTE / 2);
+    assert!(matches!(driver.status(task).status, TaskStatus::Failed { .. }));
+    assert!(!driver.cluster.configs.is_empty());
+    driver.stale = None;
+    driver.pass(2 * MINUTE);
+    assert!(driver.cluster.configs.is_empty(), "{:?}", driver.cluster.configs);
+}

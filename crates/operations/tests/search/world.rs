@@ -406,6 +406,7 @@ impl Cluster {
         let directory = (DRAINED, quorate_base::Uuid([1 + u8::from(self.has_new_broker); 16]));
         ObservedCluster {
             metadata_directories: self.alive.get(&DRAINED).map(|_| directory).into_iter().collect(),
+            lacks_fenced: false,
             disks: BTreeMap::new(),
             with_failed_disk: with_failed_disk.clone(),
             cordoned: BROKERS.into_iter().filter(|id| self.is_cordoned(*id)).collect(),
