@@ -4,7 +4,7 @@ use crate::api::Channel;
 use crate::clock::wall_ms;
 use crate::{Controls, Observation, Observations, Requests, Settings};
 use quorate_balancer::Request;
-use quorate_balancer::detect::{Facts, Finding, Healing, Kind, Rules, Watch, detect};
+use quorate_balancer::detect::{Facts, Finding, Healing, Kind, KnownFinding, Rules, Watch, detect};
 use quorate_base::Time;
 use quorate_operations::{
     Call, ClientRequest, ClientResponse, ExecutorState, MoveLimits, Parameters, Refused, TaskId,
@@ -128,6 +128,18 @@ impl Healer {
                 _ => *kind == Kind::DemotedBroker,
             });
         }
+        // Most plans also empty a dead broker. So they wait while the repair of that broker is off, or not due.
+        let dead_delay = healing.delays.get(&Kind::DeadBroker).copied();
+        let is_dead = |it: &KnownFinding| it.finding.problem.kind() == Kind::DeadBroker;
+        let is_spared = |it: &KnownFinding| {
+            is_dead(it) && dead_delay.is_none_or(|delay| it.since + delay > now)
+        };
+        if self.watch.known().iter().any(is_spared) {
+            healing.delays.retain(|kind, _| match kind {
+                Kind::DeadBroker | Kind::DeadDisk => dead_delay.is_some(),
+                _ => matches!(kind, Kind::FullDisk | Kind::DemotedBroker),
+            });
+        }
         let Some((kind, request)) = self.watch.next_repair(now, &healing) else { return };
         let restart_time = healing
             .delays
@@ -231,16 +243,18 @@ mod tests {
 
     /// The repair that the healer requests after an hour. Each problem comes with its age in minutes, the oldest first.
     async fn requested(problems: &[(Problem, u32)], measured: f64) -> Option<Request> {
-        requested_with(Controls::default(), problems, measured).await
+        requested_with(Controls::default(), None, problems, measured).await
     }
 
     async fn requested_with(
         controls: Controls,
+        off: Option<Kind>,
         problems: &[(Problem, u32)],
         measured: f64,
     ) -> Option<Request> {
         let (requests, mut pending) = tokio::sync::mpsc::channel(1);
-        let healing = Healing { delays: Kind::ALL.map(|it| (it, it.default_delay())).into() };
+        let kinds = Kind::ALL.into_iter().filter(|it| Some(*it) != off);
+        let healing = Healing { delays: kinds.map(|it| (it, it.default_delay())).collect() };
         let (_changes, controls) = watch::channel(controls);
         let (mut healer, _) =
             Healer::new(&Settings::new(Vec::new(), Options::default()), requests, controls);
@@ -293,8 +307,30 @@ mod tests {
     async fn only_failures_are_repaired_during_a_pause() {
         let paused = || Controls { measuring_paused: Some(String::new()), ..Controls::default() };
         let (empty, dead) = (Problem::EmptyBroker(NodeId(1)), Problem::DeadBroker(NodeId(1)));
-        assert_eq!(requested_with(paused(), &[(empty, 60)], 1.0).await, None);
-        assert_eq!(requested_with(paused(), &[(dead, 60)], 0.0).await, Some(Request::FixOffline));
+        assert_eq!(requested_with(paused(), None, &[(empty, 60)], 1.0).await, None);
+        assert_eq!(
+            requested_with(paused(), None, &[(dead, 60)], 0.0).await,
+            Some(Request::FixOffline)
+        );
+    }
+
+    #[tokio::test]
+    async fn other_repairs_leave_a_broker_in_maintenance_alone() {
+        let dead = Problem::DeadBroker(NodeId(3));
+        for other in
+            [Problem::EmptyBroker(NodeId(1)), Problem::DeadDisk(NodeId(1), "/a".to_owned())]
+        {
+            let problems = [(other, 60), (dead.clone(), 50)];
+            let with = |problems| {
+                requested_with(Controls::default(), Some(Kind::DeadBroker), problems, 1.0)
+            };
+            assert!(with(&problems[..1]).await.is_some());
+            assert_eq!(with(&problems).await, None);
+        }
+        assert_eq!(
+            requested(&[(Problem::EmptyBroker(NodeId(1)), 60), (dead, 10)], 1.0).await,
+            None
+        );
     }
 
     #[tokio::test]

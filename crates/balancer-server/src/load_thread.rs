@@ -4,7 +4,7 @@ use crate::clock::wall_ms;
 use crate::cluster::{LiveCluster, LoadMeter};
 use crate::comparisons::Comparisons;
 use crate::history::LoadHistory;
-use crate::own_replicas::adapt_min_in_sync;
+use crate::own_replicas::{adapt_min_in_sync, keep_compacted};
 use crate::topic::HistoryTopic;
 use crate::{Controls, Observation, Observations, Settings};
 use quorate_balancer::{Forecast, Settings as PlanSettings, Sizing};
@@ -187,6 +187,7 @@ fn observation(
     let min_in_sync = cluster.min_in_sync();
     if keeps_own_topics {
         adapt_min_in_sync(cluster, &min_in_sync);
+        keep_compacted(cluster);
     }
     let (mut moving, mut below_min_isr) = (Vec::new(), Vec::new());
     let topics = cluster.state().topics.iter();

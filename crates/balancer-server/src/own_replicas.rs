@@ -100,7 +100,7 @@ pub(crate) fn adapt_min_in_sync(cluster: &mut LiveCluster, now: &BTreeMap<String
     for (topic, min) in now.iter().filter(|(name, _)| name.starts_with(OWN_TOPIC_PREFIX)) {
         let partition = cluster.state().topics.get(topic).and_then(|it| it.partitions.first());
         let Some(wanted) = partition.and_then(|it| better_min_in_sync(it, *min)) else { continue };
-        match cluster.set_min_in_sync(topic, wanted) {
+        match cluster.set_for_topic(topic, crate::cluster::MIN_IN_SYNC, &wanted.to_string()) {
             Ok(()) => tracing::info!(
                 "{topic} now has min.insync.replicas={wanted}, to fit its number of replicas."
             ),
@@ -108,6 +108,19 @@ pub(crate) fn adapt_min_in_sync(cluster: &mut LiveCluster, now: &BTreeMap<String
                 "{topic} needs min.insync.replicas={wanted}. The balancer tries again: {why}"
             ),
         }
+    }
+}
+
+/// Keeps Kafka from deleting old tasks. Any client's request for metadata may have created their topic, with the default settings.
+pub(crate) fn keep_compacted(cluster: &mut LiveCluster) {
+    const POLICY: &str = "cleanup.policy";
+    let all = cluster.topic_setting(&[quorate_operations::OPERATIONS_TOPIC], POLICY);
+    for (topic, policy) in all.iter().filter(|(_, it)| *it != "compact") {
+        let next = match cluster.set_for_topic(topic, POLICY, "compact") {
+            Ok(()) => "The balancer has set it to compact".to_owned(),
+            Err(why) => format!("The balancer cannot set it to compact, and tries again: {why}"),
+        };
+        tracing::warn!("With {POLICY}={policy}, Kafka would delete the tasks in {topic}. {next}.");
     }
 }
 

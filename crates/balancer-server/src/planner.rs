@@ -362,6 +362,17 @@ fn disk_paths(state: &ClusterState) -> BTreeMap<(NodeId, &str, u32), &str> {
     paths
 }
 
+/// As many names as the record of a plan has room for. That is enough for all that one request can list.
+fn first_names(topics: &[String]) -> Vec<String> {
+    const BYTES_MAX: usize = 250_000;
+    let mut bytes = 0;
+    let fits = |it: &&String| {
+        bytes += it.len() + 1;
+        bytes <= BYTES_MAX
+    };
+    topics.iter().take_while(fits).cloned().collect()
+}
+
 fn report(
     state: &ClusterState,
     cluster: &Cluster,
@@ -394,7 +405,7 @@ fn report(
             disk_moves: summary.disk_moves as u64,
             disk_data_to_move_mb: summary.disk_moved_mb,
             leader_moves: (plan.steps.len() - replica_moves).min(summary.leader_changes) as u64,
-            excluded_topics: exclusions.topics.clone(),
+            excluded_topics: first_names(&exclusions.topics),
             score_before: score(&before),
             score_after: score(&after),
             provision_status: sizing.name().to_owned(),

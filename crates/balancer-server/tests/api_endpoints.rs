@@ -321,6 +321,9 @@ async fn ongoing_execution_is_stopped_on_request() {
     assert_eq!(first.status, 200);
     let refused = fixture.client.send(&run("add_broker?brokerid=3")).await.expect("a response");
     assert!(refused.error().contains(first.header("user-task-id").expect("a task")), "{refused:?}");
+    let mistyped = run("add_broker?brokerid=33&stop_ongoing_execution=true");
+    assert!(fixture.client.send(&mistyped).await.expect("a response").error().contains("33"));
+    assert!(!fixture.operations.change(|world| world.taken.contains(&ClientRequest::Stop)));
     let request = run("add_broker?brokerid=3&stop_ongoing_execution=true");
     let second = fixture.client.send(&request).await.expect("a response");
     assert_eq!(second.status, 200, "{second:?}");
@@ -387,6 +390,12 @@ async fn changes_wait_for_their_review() {
     assert_eq!(send("POST stop_proposal_execution?json=true").await.status, 500);
     let board = send("GET review_board?json=true").await.json();
     assert_eq!(board["RequestInfo"].as_array().map(Vec::len), Some(2));
+
+    // That holds for requests without a task too.
+    assert_eq!(send("POST review?json=true&approve=2").await.status, 200);
+    for status in [200, 400] {
+        assert_eq!(send("POST stop_proposal_execution?json=true&review_id=2").await.status, status);
+    }
 }
 
 #[tokio::test]

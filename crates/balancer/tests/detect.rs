@@ -168,6 +168,8 @@ fn new_broker_without_data_is_found() {
     assert_eq!(found(&cluster), [Problem::EmptyBroker(NodeId(4))]);
     let emptied = Facts { emptied: &[NodeId(4)], ..facts(&cluster) };
     assert_eq!(found_with(&emptied, &Rules::default()), []);
+    let demoted = Facts { demoted: &[NodeId(4)], ..facts(&cluster) };
+    assert_eq!(found_with(&demoted, &Rules::default()), []);
     let mut small = Small::equal(4, 1000.0);
     small.add("t", load(1.0), &[0, 1, 2]);
     assert_eq!(found(&small.build()), [], "there is not enough for everybody");

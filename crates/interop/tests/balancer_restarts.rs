@@ -6,6 +6,7 @@ use crate::balancer::{
     moving, partitions_on, start_task, task_status, throttles, with_cordon,
 };
 use quorate_interop::{Cluster, DEADLINE, KafkaVersion, TestResult, Tool, ensure, wait_for};
+use quorate_operations::OPERATIONS_TOPIC;
 use std::time::Duration;
 
 /// So slow that it cannot complete before it was killed a few times.
@@ -54,6 +55,23 @@ fn operations_survive_killed_and_frozen_balancers() -> TestResult<()> {
 
     let records = traffic.finish(&cluster)?;
     ensure!(records > 100, "only {records} records were written meanwhile");
+    cluster.discard();
+    Ok(())
+}
+
+#[test]
+fn topic_of_the_tasks_is_compacted_whoever_has_created_it() -> TestResult<()> {
+    let cluster = Cluster::builder("balancer-policy").brokers(1, KafkaVersion::V4_4_0).start()?;
+    create_filled(&cluster, OPERATIONS_TOPIC, 1, 1, 0)?;
+    let balancer = Balancer::start(&cluster, "policy", "")?;
+    wait_for("the topic is compacted", DEADLINE, || {
+        ensure!(balancer.log().contains("has set it to compact"), "{}", balancer.log());
+        let topic = ["--entity-type", "topics", "--entity-name", OPERATIONS_TOPIC, "--describe"];
+        let shown = cluster.tool(Tool::Configs, &topic)?.ok()?.out;
+        ensure!(shown.contains("  cleanup.policy=compact "), "{shown}");
+        Ok(())
+    })?;
+    balancer.stop()?;
     cluster.discard();
     Ok(())
 }

@@ -161,6 +161,7 @@ impl Api {
             | Endpoint::RemoveBroker
             | Endpoint::RemoveDisks
             | Endpoint::TopicConfiguration => self.operate(&request).await,
+            _ if !request.request.may_start => Err(submitted_before()),
             Endpoint::UserTasks => self.user_tasks(query).await,
             Endpoint::State => Ok(self.state(query).await.into()),
             Endpoint::StopProposalExecution => self.stop().await,
@@ -308,6 +309,10 @@ impl Api {
     fn reviews(&self) -> Result<&Reviews, ApiError> {
         self.reviews.as_ref().ok_or_else(no_reviews)
     }
+}
+
+pub(super) fn submitted_before() -> ApiError {
+    wrong("the reviewed request was submitted before: send it for another review")
 }
 
 fn no_reviews() -> ApiError {

@@ -3,7 +3,7 @@
 use super::channel::unexpected;
 use super::endpoint::{Endpoint, ONLY_PROPOSED, SEEN_PROPOSAL};
 use super::error::{ApiError, parse_task};
-use super::handler::{Api, ApiRequest, ApiResponse};
+use super::handler::{Api, ApiRequest, ApiResponse, submitted_before};
 use super::operation::parameters;
 use super::optimization::{optimization_result, progress};
 use super::query::wrong;
@@ -104,11 +104,7 @@ impl Api {
         let deadline = Instant::now() + self.settings.wait_max;
         let task = match self.earlier_task(request, &call, executes, deadline).await? {
             Some(task) => task,
-            None if !request.request.may_start => {
-                return Err(wrong(
-                    "the reviewed request was submitted before: send it for another review",
-                ));
-            }
+            None if !request.request.may_start => return Err(submitted_before()),
             None => {
                 let stops_others = query.is_true("stop_ongoing_execution", false);
                 let request = match endpoint {
@@ -149,6 +145,7 @@ impl Api {
                 Ok(_) => return Err(unexpected().into()),
                 Err(Refused::OtherOperation(_)) if stops_others && Instant::now() < deadline => {
                     if must_stop {
+                        self.check_brokers(&request, deadline).await?;
                         self.channel.ask_until(ClientRequest::Stop, deadline).await?;
                         must_stop = false;
                     }
@@ -156,8 +153,27 @@ impl Api {
                 }
                 // After an approval has failed, an administrator must act, and needs the reason.
                 Err(Refused::Unavailable { why }) if executes => return Err(ApiError::Failed(why)),
+                Err(Refused::Impossible { why }) if executes && stops_others && !must_stop => {
+                    let why = format!("{why} (the running operation was stopped for this request)");
+                    return Err(Refused::Impossible { why }.into());
+                }
                 Err(refused) => return Err(refused.into()),
             }
+        }
+    }
+
+    /// A mistyped broker id must not stop the running operation. Other obstacles may end with that stop.
+    async fn check_brokers(
+        &self,
+        request: &ClientRequest,
+        deadline: Instant,
+    ) -> Result<(), ApiError> {
+        let ClientRequest::Run(call) = request else { return Ok(()) };
+        // The planner checks the ids first, so the rest of the plan is not worth a long wait.
+        let soon = Instant::now() + deadline.saturating_duration_since(Instant::now()) / 4;
+        match self.channel.ask_until(ClientRequest::Preview(call.clone()), soon).await {
+            Err(unknown @ Refused::UnknownBrokers(_)) => Err(unknown.into()),
+            _ => Ok(()),
         }
     }
 

@@ -53,6 +53,14 @@ pub(crate) fn parameters(
     }
     let (goals, of_disks) = (goals(query)?, query.is_true("rebalance_disk", false));
     check_goals(&goals, of_disks, query, hard_goals)?;
+    let own_kind = goals.iter().find(|it| *it == PREFERRED_LEADERS || is_disk_goal(it));
+    if let Some(goal) =
+        own_kind.filter(|_| !matches!(endpoint, Endpoint::Rebalance | Endpoint::Proposals))
+    {
+        return Err(wrong(format!(
+            "{goal} has no effect on this request: use it only with rebalance"
+        )));
+    }
     let request = match endpoint {
         Endpoint::AddBroker => Request::AddBrokers(brokers(query)?),
         Endpoint::RemoveBroker => Request::RemoveBrokers(brokers(query)?),
@@ -320,6 +328,7 @@ mod tests {
             (E::RemoveDisks, "brokerid_and_logdirs=0"),
             (E::RemoveDisks, ""),
             (E::DemoteBroker, "brokerid_and_logdirs=0-/a"),
+            (E::AddBroker, "brokerid=3&goals=PreferredLeaderElectionGoal"),
             (E::Rebalance, "goals=NoGoal"),
             (E::Rebalance, "goals=BrokerSetAwareGoal"),
             (E::Rebalance, "goals=DiskCapacityGoal"),

@@ -1,6 +1,6 @@
 //! The parameters of a request, from its URL and from a form in its body.
 
-use super::endpoint::Endpoint;
+use super::endpoint::{Endpoint, ONLY_PROPOSED};
 use super::error::ApiError;
 use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr;
@@ -9,7 +9,7 @@ const PARAMETERS_MAX: usize = 100;
 /// Maximum length of all parameters, in bytes. An operation is saved with its parameters, in one record of 1 MB at most.
 const BYTES_MAX: usize = 200_000;
 /// Booleans for which a typing error must not count as `false`: that would execute a plan, or another kind of plan.
-const STRICT_BOOLEANS: [&str; 2] = ["dryrun", "rebalance_disk"];
+const STRICT_BOOLEANS: [&str; 3] = ["dryrun", "rebalance_disk", ONLY_PROPOSED];
 
 /// Parameters by name, in lower case. If a name occurs several times, the first one counts.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -34,7 +34,11 @@ impl Query {
             if self.0.len() == PARAMETERS_MAX {
                 return Err(wrong(format!("more than {PARAMETERS_MAX} parameters")));
             }
-            self.0.entry(name).or_insert(decode(value, true)?);
+            let (is_exclusion, value) = (name == "excluded_topics", decode(value, true)?);
+            // The topics of a second value would move.
+            if *self.0.entry(name).or_insert_with(|| value.clone()) != value && is_exclusion {
+                return Err(wrong("excluded_topics occurs twice: join the expressions with |"));
+            }
         }
         Ok(())
     }
@@ -193,9 +197,11 @@ mod tests {
 
     #[test]
     fn wrong_values_are_refused() {
-        for text in ["a=%", "a=%2", "a=%zz", "a=%ff"] {
+        for text in ["a=%", "a=%2", "a=%zz", "a=%ff", "excluded_topics=a&excluded_topics=b"] {
             assert!(Query::parse(text).is_err(), "{text}");
         }
+        let query = Query::parse(&format!("{ONLY_PROPOSED}=1")).expect("parses");
+        assert!(query.check(Endpoint::Rebalance).is_err());
         let query = Query::parse("a=x&b=0&c=1,y").expect("parses");
         assert!(query.parsed::<u32>("a").is_err());
         assert!(query.positive::<u32>("b").is_err());

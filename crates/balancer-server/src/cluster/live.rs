@@ -1,6 +1,6 @@
 //! A live cluster and its load.
 
-use super::min_in_sync::set_min_in_sync;
+use super::topic_settings::{set_for_topic, topic_setting};
 use super::{
     BrokerLinks, ClusterState, Confidence, CpuReader, LoadMeter, OffsetReader, StateReader,
     min_in_sync, to_model,
@@ -92,9 +92,20 @@ impl LiveCluster {
         min_in_sync(&mut self.links, self.state.topics.keys().map(String::as_str))
     }
 
-    /// Sets `min.insync.replicas` of a topic.
-    pub fn set_min_in_sync(&mut self, topic: &str, replicas: usize) -> Result<(), ClientError> {
-        set_min_in_sync(&mut self.links, topic, replicas)
+    /// One setting of those of these topics that exist. They are missing if no broker responds.
+    pub fn topic_setting(&mut self, topics: &[&str], setting: &str) -> BTreeMap<String, String> {
+        let known = topics.iter().copied().filter(|it| self.state.topics.contains_key(*it));
+        topic_setting(&mut self.links, known, setting)
+    }
+
+    /// Changes one setting of a topic.
+    pub fn set_for_topic(
+        &mut self,
+        topic: &str,
+        setting: &str,
+        value: &str,
+    ) -> Result<(), ClientError> {
+        set_for_topic(&mut self.links, topic, setting, value)
     }
 
     /// The load at the last measurement.

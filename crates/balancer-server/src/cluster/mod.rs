@@ -5,7 +5,6 @@ mod hidden_topics;
 mod links;
 mod live;
 mod load;
-mod min_in_sync;
 mod model;
 mod newest;
 mod observer;
@@ -13,17 +12,19 @@ mod offsets;
 mod requests;
 mod sender;
 mod state;
+mod topic_settings;
 
 pub use cpu::{CpuReader, CpuUsage};
 pub use links::BrokerLinks;
 pub use live::LiveCluster;
 pub use load::{Confidence, LoadMeter, PartitionSample, Sample};
-pub use min_in_sync::min_in_sync;
 pub use model::to_model;
 pub use observer::{Observer, observed_cluster};
 pub use offsets::OffsetReader;
 pub use sender::{Reachable, RequestSender};
 pub use state::{BrokerInfo, ClusterState, DiskInfo, PartitionInfo, StateReader, TopicInfo};
+pub(crate) use topic_settings::MIN_IN_SYNC;
+pub use topic_settings::min_in_sync;
 
 use std::time::Duration;
 

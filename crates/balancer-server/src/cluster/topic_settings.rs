@@ -1,4 +1,4 @@
-//! `min.insync.replicas` of topics.
+//! Reads and changes single settings of topics.
 
 use super::requests::config_changes;
 use super::{BrokerLinks, READ_TIMEOUT};
@@ -11,17 +11,28 @@ use std::collections::BTreeMap;
 
 /// The number of the resource type "topic" in configuration requests.
 const TOPIC: i8 = 2;
-const MIN_IN_SYNC: &str = "min.insync.replicas";
+/// How many replicas must have a record before a write with acks=all succeeds.
+pub(crate) const MIN_IN_SYNC: &str = "min.insync.replicas";
 
 /// `min.insync.replicas` of each of these topics. Topics are missing if no broker responds.
 pub fn min_in_sync<'a>(
     links: &mut BrokerLinks,
     topics: impl Iterator<Item = &'a str>,
 ) -> BTreeMap<String, usize> {
+    let all = topic_setting(links, topics, MIN_IN_SYNC).into_iter();
+    all.filter_map(|(topic, value)| Some((topic, value.parse().ok()?))).collect()
+}
+
+/// The same for any setting, as text.
+pub(super) fn topic_setting<'a>(
+    links: &mut BrokerLinks,
+    topics: impl Iterator<Item = &'a str>,
+    setting: &str,
+) -> BTreeMap<String, String> {
     let resource = |name: &str| DescribeConfigsResource {
         resource_type: TOPIC,
         resource_name: name.into(),
-        configuration_keys: Some(vec![MIN_IN_SYNC.into()]),
+        configuration_keys: Some(vec![setting.into()]),
         ..Default::default()
     };
     let resources = topics.map(resource).collect();
@@ -29,21 +40,21 @@ pub fn min_in_sync<'a>(
     let response = links.call_any(&request, i16::MAX, READ_TIMEOUT);
     let results = response.map(|(_, it)| it.results).unwrap_or_default();
     let value = |it: DescribeConfigsResult| {
-        let min = it.configs.first()?.value.as_ref()?.as_str().parse().ok()?;
-        Some((it.resource_name.to_string(), min))
+        Some((it.resource_name.to_string(), it.configs.first()?.value.as_ref()?.to_string()))
     };
     results.into_iter().filter_map(value).collect()
 }
 
-/// Sets `min.insync.replicas` of a topic.
-pub(super) fn set_min_in_sync(
+/// Changes one setting of a topic.
+pub(super) fn set_for_topic(
     links: &mut BrokerLinks,
     topic: &str,
-    replicas: usize,
+    setting: &str,
+    value: &str,
 ) -> Result<(), ClientError> {
-    let key = ConfigKey::Topic(topic.to_owned(), MIN_IN_SYNC.to_owned());
+    let key = ConfigKey::Topic(topic.to_owned(), setting.to_owned());
     let what = format!("set {key}");
-    let request = config_changes(&[KafkaRequest::SetConfig(key, replicas.to_string())]);
+    let request = config_changes(&[KafkaRequest::SetConfig(key, value.to_owned())]);
     let (_, response) = links.call_any(&request, i16::MAX, READ_TIMEOUT)?;
     let mut results = response.responses.iter();
     results.try_for_each(|it| {

@@ -101,6 +101,17 @@ fn configured_topics_stay_unless_the_request_names_others() {
 }
 
 #[test]
+fn report_of_very_many_excluded_topics_fits_into_a_record() {
+    let mut input = input();
+    let topic = input.state.topics[TOPIC].clone();
+    input.state.topics.extend((0..5000).map(|at| (format!("x{at:0240}"), topic.clone())));
+    let excluded_topics = Some("x.*".to_owned());
+    let request = Parameters { excluded_topics, ..parameters(Request::PreferredLeaders) };
+    let names = make_plan(input, &request).unwrap().report.summary.excluded_topics;
+    assert!((100_000..500_000).contains(&names.concat().len()), "{} names", names.len());
+}
+
+#[test]
 fn own_topic_does_not_keep_a_cluster_from_shrinking() {
     let mut input = input();
     input.state.topics.retain(|name, _| name == TOPIC);

@@ -144,6 +144,12 @@ impl World {
     }
 
     fn plan(&mut self, call: Call, executes: bool) -> Result<ClientResponse, Refused> {
+        if let (true, Some(running)) = (executes, self.running()) {
+            if running.call.parameters == call.parameters {
+                return Ok(ClientResponse::Task(Box::new(running.clone())));
+            }
+            return Err(Refused::OtherOperation(running.id));
+        }
         let named = match &call.parameters.request {
             Request::RemoveBrokers(ids) | Request::AddBrokers(ids) => ids.clone(),
             _ => Vec::new(),
@@ -155,12 +161,6 @@ impl World {
             is_removal && !missing.is_empty() && missing.iter().all(|it| self.gone.contains(it));
         if !missing.is_empty() && !is_done {
             return Err(Refused::UnknownBrokers(missing));
-        }
-        if let (true, Some(running)) = (executes, self.running()) {
-            if running.call.parameters == call.parameters {
-                return Ok(ClientResponse::Task(Box::new(running.clone())));
-            }
-            return Err(Refused::OtherOperation(running.id));
         }
         let status = match (self.plans_take_long, executes && !is_done) {
             (true, _) => TaskStatus::Planning,

@@ -317,7 +317,9 @@ fn empty_brokers(facts: &Facts<'_>, usage: &Usage, findings: &mut Vec<Finding>) 
     }
     for (index, id, is_alive) in brokers(cluster) {
         let is_empty = usage.get(index, Figure::Replicas) == 0.0;
-        if is_alive && is_empty && !facts.emptied.contains(&id) {
+        // The repair would end a demotion.
+        let is_wanted = !facts.emptied.contains(&id) && !facts.demoted.contains(&id);
+        if is_alive && is_empty && is_wanted {
             let details = format!("its share is {average:.0}");
             findings.push(Finding { problem: Problem::EmptyBroker(id), details });
         }
