@@ -32,6 +32,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     let node_id = parsed.value("node-id").map(str::parse).transpose();
     let node_id = node_id.map_err(|_| Failure::usage("--node-id takes a number"))?;
     let all: Vec<PathBuf> = parsed.words().into_iter().map(PathBuf::from).collect();
+    crate::log_dirs::check_none_hangs(&all)?;
     check_distinct(&all)?;
     if let Some(backup) = all.iter().find(|it| node_id.is_some() && it.join(COPY_MANIFEST).exists())
     {

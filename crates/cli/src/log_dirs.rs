@@ -15,23 +15,33 @@ const LINKS_MAX: usize = 40;
 
 /// Call this before any other check of the directories: those would advise to format them, or to move the only log away.
 pub fn check(config: &StorageConfig) -> Result<(), Failure> {
+    check_none_hangs(all_of(config))?;
+    check_paths(config)
+}
+
+/// The same for a server. It waits for its own disk, and does without that of its broker.
+pub fn check_paths(config: &StorageConfig) -> Result<(), Failure> {
     config.log_dirs.iter().try_for_each(|it| check_not_the_log(it))?;
     check_distinct(config)
 }
 
+/// The directories of a node, with those of a combined node's broker.
+pub fn all_of(config: &StorageConfig) -> impl Iterator<Item = &PathBuf> {
+    config.log_dirs.iter().chain(config.combined.iter().flat_map(|it| &it.broker_dirs))
+}
+
 /// The first log directory that gives no response within the timeout for files.
-pub fn hanging_directory(config: &StorageConfig) -> Option<PathBuf> {
+pub fn hanging_directory<'a>(dirs: impl IntoIterator<Item = &'a PathBuf>) -> Option<&'a PathBuf> {
     let hangs = |dir: &&PathBuf| {
         let read = quorate_security::files::read(&dir.join(META_PROPERTIES));
         read.is_err_and(|it| it.kind() == std::io::ErrorKind::TimedOut)
     };
-    let of_broker = config.combined.iter().flat_map(|it| &it.broker_dirs);
-    config.log_dirs.iter().chain(of_broker).find(hangs).cloned()
+    dirs.into_iter().find(hangs)
 }
 
 /// For a command that would otherwise wait for such a directory without a message.
-pub fn check_none_hangs(config: &StorageConfig) -> Result<(), Failure> {
-    hanging_directory(config).map_or(Ok(()), |dir| {
+pub fn check_none_hangs<'a>(dirs: impl IntoIterator<Item = &'a PathBuf>) -> Result<(), Failure> {
+    hanging_directory(dirs).map_or(Ok(()), |dir| {
         Err(Failure::failed(format!("{} hangs. Repair or replace that disk first", dir.display())))
     })
 }

@@ -155,6 +155,8 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
 
 fn request(parsed: &Parsed) -> Result<Request, Failure> {
     let directories: Vec<PathBuf> = parsed.words().into_iter().map(PathBuf::from).collect();
+    let target = parsed.value("target").map(PathBuf::from);
+    crate::log_dirs::check_none_hangs(directories.iter().chain(&target))?;
     crate::fsck::check_distinct(&directories)?;
     let voters = parsed.value("voters").map(|list| {
         let ids = list.split(',').map(|id| id.trim().parse::<NodeId>().ok());
@@ -178,7 +180,6 @@ fn request(parsed: &Parsed) -> Result<Request, Failure> {
             )));
         }
     }
-    let target = parsed.value("target").map(PathBuf::from);
     let ignore_majority = parsed.has("ignore-majority");
     let (voters, attempt) = (voters.transpose()?, Attempt::at(wall_ms()));
     let stale_brokers = stale_brokers::parse(parsed)?;

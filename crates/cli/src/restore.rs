@@ -111,6 +111,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
         ))
     });
     let config = config.transpose()?;
+    crate::log_dirs::check_none_hangs(config.iter().flat_map(|it| crate::log_dirs::all_of(&it.1)))?;
     let cluster_id =
         match parsed.value("cluster-id").map(quorate_config::trimmed).filter(|id| *id != "keep") {
             Some("") => return Err(Failure::usage("--cluster-id is empty")),

@@ -328,6 +328,19 @@ fn shadow_fails_if_its_second_node_never_responds() {
 }
 
 #[test]
+fn shadow_with_old_records_fails_without_a_leader() {
+    let quorum = lone_quorum(1);
+    let first = shadow(&quorum, &["--duration", "10s"]);
+    first.assert_out(0, "No divergence");
+    let (node, server) = quorum;
+    let (address, dir) = (server.await_active(), node.dir().with_file_name("shadow"));
+    drop(server);
+    let cluster = ["--cluster-id", "cluster-A"];
+    let line = ["shadow", "-b", &address, "--dir", dir.to_str().unwrap(), "--duration", "2s"];
+    quorate(&[&line[..], &cluster].concat()).assert_err(1, "nothing was followed");
+}
+
+#[test]
 fn full_disk_for_standard_error_causes_no_panic() {
     let mut command = support::binary();
     command.args(["backup", "-b", "127.0.0.1:1", "--to", "unused", "--keep", "wrong"]);

@@ -267,6 +267,21 @@ fn mistyped_exclusion_is_refused_after_a_slow_plan() {
 }
 
 #[test]
+fn run_outlasts_a_restart_of_the_balancer() {
+    let is_back = std::sync::atomic::AtomicBool::new(false);
+    let url = fake_balancer(move |headers| {
+        let is_poll = headers.contains("user_tasks");
+        match is_poll && !is_back.swap(true, std::sync::atomic::Ordering::Relaxed) {
+            true => (503, String::new()),
+            false => {
+                (200, r#"{"userTasks": [{"UserTaskId": "7", "Status": "Completed"}]}"#.to_owned())
+            }
+        }
+    });
+    quorate(&["balance", "run", "--url", &url]).assert_out(0, "completed");
+}
+
+#[test]
 fn only_the_own_task_counts_as_completed() {
     for (word, body, why) in [
         ("run", r#"{"RequestInfo": [{"Id": 3}]}"#, "Request 3 waits"),

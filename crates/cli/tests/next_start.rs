@@ -203,8 +203,15 @@ fn directory_that_hangs_is_named() {
     std::fs::write(&file, format!("{text}\n{dirs}")).unwrap();
     // Each waits for ten seconds.
     std::thread::scope(|scope| {
-        for command in [["migrate", "plan"], ["quorum", "replace-controller"]] {
-            let (line, hangs) = ([command, ["-b", &it.address], ["-c", &file]].concat(), &hangs);
+        for line in [
+            vec!["migrate", "plan", "-b", &it.address, "-c", &file],
+            vec!["quorum", "replace-controller", "-b", &it.address, "-c", &file],
+            vec!["storage", "format", "-t", "MkU3OEVBNTcwNTJENDM2Qg", "-c", &file],
+            vec!["storage", "info", "-c", &file],
+            vec!["fsck", other.to_str().unwrap()],
+            vec!["recover", other.to_str().unwrap()],
+        ] {
+            let hangs = &hangs;
             scope.spawn(move || quorate(&line).assert_err(1, hangs));
         }
         ask(&it, &dirs).assert_out(3, &hangs);

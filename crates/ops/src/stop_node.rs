@@ -183,9 +183,12 @@ pub fn may_stop_broker(
         return Ok(format!("Its broker {broker} stops too, but is already unavailable"));
     }
     let with = format!("broker {broker} stops with controller {id}");
-    if let Some(down) =
-        own_brokers(observed, &observed.reports).into_values().find(|it| !works(*it))
-    {
+    // A node that has left the cluster is listed as an observer for some more minutes.
+    let is_expected = |(id, broker): &(NodeId, NodeId)| {
+        observed.reports.contains_key(id) || image.cluster.broker(*broker).is_some()
+    };
+    let mut others = own_brokers(observed, &observed.reports).into_iter().filter(is_expected);
+    if let Some((_, down)) = others.find(|(_, it)| !works(*it)) {
         return Err(format!("{with}, and broker {down} of another combined node is not back yet"));
     }
     if let Some(other) = doubtful_brokers(observed, image).into_iter().find(|it| *it != broker) {
@@ -406,6 +409,17 @@ mod tests {
         let info = Err("it hangs".to_owned());
         observed.controllers.insert(NodeId(10_004), Controller { address: String::new(), info });
         assert_eq!(own_brokers(&observed, &observed.reports), [(NodeId(10_004), NodeId(4))].into());
+
+        // Nobody waits for a broker that was unregistered.
+        observed.observers.push(replica(ReplicaKey { id: NodeId(1), directory_id: None }, Some(0)));
+        let (mut image, config) = (Image::empty(), ControllerConfig::default());
+        let may_stop = [(1, false), (4, true)].map(|(broker_id, fenced)| {
+            image
+                .apply(&RegisterBrokerRecord { broker_id, fenced, ..Default::default() }.into())
+                .unwrap();
+            may_stop_broker((&image, &config), &observed, (NodeId(10_001), NodeId(1)), true).is_ok()
+        });
+        assert_eq!(may_stop, [true, false]);
     }
 
     #[test]

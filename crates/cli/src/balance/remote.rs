@@ -18,6 +18,7 @@ const DEFAULT_URL: &str = "http://localhost:9090";
 const TIMEOUT: Duration = Duration::from_secs(120);
 /// Cruise Control needs many minutes for a large cluster.
 const PLAN_TIMEOUT: Duration = Duration::from_secs(3600);
+const RESTART_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The balancer that the environment names.
@@ -137,7 +138,7 @@ impl Remote {
         }
         let mut progress = Progress::new();
         loop {
-            let state = self.task(&task)?;
+            let state = self.await_response(&task)?;
             match state["Status"].as_str() {
                 Some("Active" | "InExecution") => {}
                 Some("Completed") => {
@@ -154,8 +155,25 @@ impl Remote {
                     return Err(Failure::failed(format!("task {task} is {status}: {why}")));
                 }
             }
-            progress.show(&self.executor()?);
+            self.executor().iter().for_each(|it| progress.show(it));
             std::thread::sleep(POLL_INTERVAL);
+        }
+    }
+
+    /// The state of a task that runs. Its balancer may be restarting.
+    fn await_response(&self, task: &str) -> Result<Value, Failure> {
+        let start = Instant::now();
+        loop {
+            match self.task(task) {
+                Err(_) if start.elapsed() < RESTART_TIMEOUT => std::thread::sleep(POLL_INTERVAL),
+                Err(why) => {
+                    return Err(Failure::failed(format!(
+                        "task {task} has not failed, but its state is unknown: {}. It goes on whenever a balancer runs. See `quorate balance status`",
+                        why.message
+                    )));
+                }
+                state => return state,
+            }
         }
     }
 

@@ -86,7 +86,7 @@ fn read(path: &str, to_kafka: bool) -> Result<NodeFile, Failure> {
         Failure::usage(format!("{}: no node.id, a number from 0", path.display()))
     })?;
     if let Ok(config) = quorate_config::StorageConfig::from_properties(&file.properties) {
-        crate::log_dirs::check_none_hangs(&config)?;
+        crate::log_dirs::check_none_hangs(crate::log_dirs::all_of(&config))?;
     }
     file.directories = file.config.as_ref().map(directories).unwrap_or_default();
     Ok(file)

@@ -28,11 +28,12 @@ use std::time::{Duration, Instant};
 /// Prints the answer, and ends with 3 if it is no.
 pub fn safe_to_stop(args: &Parsed) -> Result<(), Failure> {
     let (id, accept_outage) = (word_id(args)?, args.has("accept-outage"));
-    let next_configs = args.values("config").map(NextStart::read).collect::<Result<Vec<_>, _>>()?;
-    let doubts = String::from_iter(next_configs.iter().filter_map(|it| it.doubt(id)));
+    let mut next_configs =
+        args.values("config").map(NextStart::read).collect::<Result<Vec<_>, _>>()?;
     let quorum = quorum_of(args)?;
     let mut live = LiveImage::new(quorum.observer());
     loop {
+        let doubts = String::from_iter(next_configs.iter().filter_map(|it| it.doubt(id)));
         let began = Instant::now();
         let mut observed = observe(&quorum)?;
         several::check_one_cluster(&quorum, &observed.cluster_id)?;
@@ -60,6 +61,9 @@ pub fn safe_to_stop(args: &Parsed) -> Result<(), Failure> {
             .and_then(|text| confirm_stop(&quorum, (&observed, began), id).map(|()| text));
         if verdict.is_err() && args.has("wait") && !quorum.is_over() {
             quorum.pause();
+            for next in next_configs.iter_mut().filter(|it| it.hanging.is_some()) {
+                *next = NextStart::read(&next.file)?;
+            }
             continue;
         }
         let (may, text) = match &verdict {
@@ -95,7 +99,7 @@ impl NextStart {
         let properties = read_properties(Path::new(file))?;
         let config = StorageConfig::from_properties(&properties)?;
         let server = crate::server::check_settings(&properties).map_err(|it| it.to_string());
-        let hanging = crate::log_dirs::hanging_directory(&config);
+        let hanging = crate::log_dirs::hanging_directory(crate::log_dirs::all_of(&config)).cloned();
         let meta = hanging
             .is_none()
             .then(|| MetaProperties::load(&FileDisk, &config.metadata_dir).ok())
@@ -114,15 +118,15 @@ impl NextStart {
     fn check(&self, observed: &ObservedQuorum, id: NodeId) -> Result<(), String> {
         let (file, dir) = (&self.file, self.config.metadata_dir.display());
         keeps_vote(observed, id, file, &self.config)?;
+        let Some(voter) = observed.voters.get(&id).filter(|_| self.config.node_id == id) else {
+            return Ok(());
+        };
         if let Some(hanging) = &self.hanging {
             return Err(format!(
                 "{file} cannot be checked, because {} hangs. Repair that disk, or ask with --command-config instead of --config",
                 hanging.display()
             ));
         }
-        let Some(voter) = observed.voters.get(&id).filter(|_| self.config.node_id == id) else {
-            return Ok(());
-        };
         if let Err(why) = &self.server {
             return Err(format!(
                 "with {file}, Quorate would not start (if Kafka will run that file, leave out --config): {why}"
@@ -296,7 +300,7 @@ fn refused_directories(config: &StorageConfig) -> Option<String> {
     if !config.log_dirs.iter().any(is_own) {
         return None;
     }
-    if let Err(failure) = crate::log_dirs::check(config) {
+    if let Err(failure) = crate::log_dirs::check_paths(config) {
         return Some(failure.message);
     }
     match crate::storage_tool::check_start(config) {

@@ -169,7 +169,7 @@ impl Report {
     pub fn verdict(&self) -> Result<(), Failure> {
         match self.divergences().first() {
             Some(first) => Err(Failure::failed(format!("divergence: {first}"))),
-            None if self.end.offset == 0 => {
+            None if self.end.offset == 0 || self.leaders.is_empty() => {
                 let why = self.last_trouble.as_deref().unwrap_or("nothing is committed there");
                 Err(Failure::failed(format!("nothing was followed: {why}")))
             }

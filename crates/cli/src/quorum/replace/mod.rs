@@ -63,7 +63,6 @@ pub fn replace(args: &Parsed) -> Result<(), Failure> {
             "process.roles has no controller; a broker's lost disk needs no change of the quorum";
         return Err(Failure::usage(format!("{}: {why}", file.display())));
     }
-    crate::log_dirs::check_none_hangs(&config)?;
     crate::log_dirs::check(&config)?;
     config.combined.iter().try_for_each(crate::combined::check_places)?;
     let mut local = Directories::read(&config)?;
