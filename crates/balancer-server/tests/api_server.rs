@@ -80,6 +80,28 @@ async fn clients_that_wait_for_operations_keep_nobody_out() {
 }
 
 #[tokio::test]
+async fn only_a_few_clients_copy_the_tasks_at_once() {
+    let mut settings = settings();
+    settings.metrics = Some(("127.0.0.1".into(), 0));
+    settings.wait_max = Duration::from_secs(600);
+    let fixture = Fixture::start(settings).await;
+    fixture.operations.change(|world| world.is_frozen = true);
+    let head =
+        fixture.client.head("GET /kafkacruisecontrol/user_tasks?json=true", &[], "", "keep-alive");
+    let mut waiting = Vec::new();
+    for _ in 0..30 {
+        let mut stream = connect(&fixture).await;
+        stream.write_all(head.as_bytes()).await.expect("sent");
+        waiting.push(stream);
+    }
+    wait_for_requests(&fixture, "user_tasks", 30).await;
+    let asked = || fixture.operations.change(|world| world.received + world.queued);
+    until(|| asked() >= 4).await;
+    // The metrics may have asked for the state too.
+    assert!(asked() < 15, "{} requests wait for the operations", asked());
+}
+
+#[tokio::test]
 async fn costly_patterns_delay_no_other_read() {
     let mut settings = settings();
     settings.metrics = Some(("127.0.0.1".into(), 0));

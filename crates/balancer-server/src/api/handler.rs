@@ -85,6 +85,9 @@ pub(crate) struct Api {
     pub(crate) pattern_requests: Arc<Semaphore>,
     /// `GET proposals` holds this permit until it has its plan.
     pub(crate) previews: Arc<Semaphore>,
+    /// Each `user_tasks` copies the plans that it names. Administrators, such as Strimzi's operator, do not wait for the others.
+    task_reads_of_admins: Arc<Semaphore>,
+    task_reads: Arc<Semaphore>,
 }
 
 impl Api {
@@ -114,6 +117,8 @@ impl Api {
             pattern_reads: Arc::new(Semaphore::new(1)),
             pattern_requests: Arc::new(Semaphore::new(1)),
             previews: Arc::new(Semaphore::new(1)),
+            task_reads_of_admins: Arc::new(Semaphore::new(4)),
+            task_reads: Arc::new(Semaphore::new(1)),
         })
     }
 
@@ -123,7 +128,8 @@ impl Api {
         self.counts.count(endpoint);
         request.request.query.check(endpoint)?;
         // Somebody who may only read must not be able to lock the operator out.
-        if request.role.is_none_or(|it| it == Role::Admin) {
+        let is_admin = request.role.is_none_or(|it| it == Role::Admin);
+        if is_admin {
             let deadline = Instant::now() + self.settings.wait_max;
             let store = |epoch| async move {
                 match self.channel.ask_until(ClientRequest::Fence(epoch), deadline).await? {
@@ -162,7 +168,7 @@ impl Api {
             | Endpoint::RemoveDisks
             | Endpoint::TopicConfiguration => self.operate(&request).await,
             _ if !request.request.may_start => Err(submitted_before()),
-            Endpoint::UserTasks => self.user_tasks(query).await,
+            Endpoint::UserTasks => self.user_tasks(query, is_admin).await,
             Endpoint::State => Ok(self.state(query).await.into()),
             Endpoint::StopProposalExecution => self.stop().await,
             Endpoint::Load | Endpoint::PartitionLoad | Endpoint::KafkaClusterState => {
@@ -208,7 +214,7 @@ impl Api {
         })
     }
 
-    async fn user_tasks(&self, query: &Query) -> Result<ApiResponse, ApiError> {
+    async fn user_tasks(&self, query: &Query, is_admin: bool) -> Result<ApiResponse, ApiError> {
         let parse = |text: &String| {
             parse_task(text).ok_or_else(|| wrong(format!("{text} is not the id of a task")))
         };
@@ -216,6 +222,9 @@ impl Api {
             distinct(query.list("user_task_ids").iter().map(parse).collect::<Result<_, _>>()?);
         query.parsed::<usize>("entries")?;
         let deadline = Instant::now() + self.settings.wait_max;
+        let permits = if is_admin { &self.task_reads_of_admins } else { &self.task_reads };
+        let turn = timeout(self.settings.wait_max, permits.clone().acquire_owned()).await;
+        let turn = turn.map_err(|_| poll_again("Too many clients read the tasks."))?;
         let found = self.channel.tasks(&ids, MISSING_TASK_PATIENCE, deadline).await;
         // After any other error, Strimzi's operator would abandon a running rebalance.
         let tasks = found.map_err(|refused| match ApiError::from(refused) {
@@ -229,7 +238,12 @@ impl Api {
         {
             return Err(ApiError::Failed(reason.clone()));
         }
-        Ok(user_tasks(&tasks, query).into())
+        let query = query.clone();
+        let body = spawn_blocking(move || {
+            let _turn = turn;
+            user_tasks(&tasks, &query)
+        });
+        Ok(body.await.map_err(|_| stopped())?.into())
     }
 
     /// The state of the executor, and whether it is current. If the operations do not respond, returns the last known

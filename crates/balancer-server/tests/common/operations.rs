@@ -35,6 +35,8 @@ pub struct World {
     pub is_frozen: bool,
     /// Number of received requests.
     pub received: usize,
+    /// Number of requests behind the one that is frozen.
+    pub queued: usize,
     /// The requests that got a response.
     pub taken: Vec<ClientRequest>,
     /// Number of requests whose client disconnected first.
@@ -51,6 +53,7 @@ impl Operations {
             while let Some(PendingRequest { request, respond }) = pending.recv().await {
                 served.lock().expect("no panic").received += 1;
                 while served.lock().expect("no panic").is_frozen && !respond.is_closed() {
+                    served.lock().expect("no panic").queued = pending.len();
                     tokio::time::sleep(Duration::from_millis(5)).await;
                 }
                 let mut world = served.lock().expect("no panic");
