@@ -93,11 +93,14 @@ impl Key {
                     "P-384" => (Curve::P384, 48),
                     _ => return None,
                 };
-                let (x, y) = (bytes("x")?, bytes("y")?);
-                if x.len() != size || y.len() != size {
-                    return None;
+                // Other issuers leave out the leading zeros.
+                let padded = |digits: Vec<u8>| {
+                    Some([vec![0; usize::checked_sub(size, digits.len())?], digits].concat())
+                };
+                Material::Ec {
+                    curve,
+                    point: [vec![4], padded(number("x")?)?, padded(number("y")?)?].concat(),
                 }
-                Material::Ec { curve, point: [vec![4], x, y].concat() }
             }
             _ => return None,
         };
@@ -149,4 +152,15 @@ fn key_may_have_padding_and_the_standard_alphabet() {
     let key = Key::parse(&serde_json::json!({"kty": "RSA", "n": "+/8=", "e": "AQAB"})).unwrap();
     let Material::Rsa { modulus, .. } = key.material else { panic!("{key:?}") };
     assert_eq!(modulus, [0xfb, 0xff]);
+}
+
+#[cfg(test)]
+#[test]
+fn coordinates_get_the_size_of_their_curve() {
+    let signed = [vec![0], vec![0x80; 32]].concat();
+    let [x, y] = [signed, vec![7; 31]].map(|it| BASE64_URL_SAFE_NO_PAD.encode(it));
+    let key =
+        Key::parse(&serde_json::json!({"kty": "EC", "crv": "P-256", "x": x, "y": y})).unwrap();
+    let Material::Ec { point, .. } = key.material else { panic!("{key:?}") };
+    assert_eq!(point, [vec![4], vec![0x80; 32], vec![0], vec![7; 31]].concat());
 }
