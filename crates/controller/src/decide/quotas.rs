@@ -192,11 +192,17 @@ fn is_host_name(text: &str) -> bool {
             && label.len() <= 63
             && label.bytes().all(|c| c.is_ascii_alphanumeric() || c == b'-' || c == b'_')
     };
-    let all_numeric = text.bytes().all(|c| c.is_ascii_digit() || c == b'.');
+    // The C library reads `0x7f.1` as an address, and Java refuses it.
+    let is_number = |it: &str| match it.to_ascii_lowercase().strip_prefix("0x") {
+        Some(digits) => digits.bytes().all(|c| c.is_ascii_hexdigit()),
+        None => it.bytes().all(|c| c.is_ascii_digit()),
+    };
+    let all_numeric = text.split('.').all(is_number);
     !all_numeric && text.split('.').all(label)
 }
 
-/// `127.1` and even `2130706433` are valid old forms of addresses: the last number fills the remaining bytes.
+/// `127.1` and even `2130706433` are valid old forms of addresses: the last number fills the remaining bytes. Java accepts them only up
+/// to 15 characters.
 fn is_short_ipv4(text: &str) -> bool {
     let number = |it: &str| it.bytes().all(|it| it.is_ascii_digit()).then(|| it.parse().ok())?;
     let numbers: Option<Vec<u64>> = text.split('.').map(number).collect();
@@ -204,7 +210,10 @@ fn is_short_ipv4(text: &str) -> bool {
         return false;
     };
     let bits_left = 32_u32.saturating_sub(8 * leading.len() as u32);
-    bits_left > 0 && leading.iter().all(|it| *it <= 255) && *last < 1 << bits_left
+    text.len() <= 15
+        && bits_left > 0
+        && leading.iter().all(|it| *it <= 255)
+        && *last < 1 << bits_left
 }
 
 fn check_value(op: &OpData, kind: Kind) -> Result<(), ApiError> {
@@ -242,4 +251,14 @@ fn record(entity: &QuotaEntity, op: &OpData) -> MetadataRecord {
         remove: op.remove,
         ..Default::default()
     })
+}
+
+#[cfg(test)]
+#[test]
+fn numbers_that_java_refuses_are_no_hosts() {
+    let is_host = |it| is_address(it) || is_host_name(it);
+    assert_eq!(
+        ["010.001.002.003", "0x.example", "0010.001.002.003", "0x7f.1"].map(is_host),
+        [true, true, false, false]
+    );
 }
