@@ -169,7 +169,8 @@ fn advise(hold: Hold, home: &Path, has_consent: bool) -> String {
             "wait a few seconds, until the quorum has fenced all brokers that are down".to_owned()
         }
         Hold::UntilReturn(others, partitions) => format!(
-            "start broker {}, which may have all records of {}. Only if that copy is lost too, keep that broker stopped, and {}",
+            "start broker {}, which may have all records of {}. If it waits for this one, stop both, and copy its folders of such partitions \
+             here. Only if that copy is lost too, keep that broker stopped, and {}",
             Vec::from_iter(others.iter().map(NodeId::to_string)).join(" or "),
             partitions[0],
             advise_election(&partitions, &elections)
