@@ -48,12 +48,6 @@ fn advice(hold: Hold) -> String {
             Vec::from_iter(others.iter().map(NodeId::to_string)).join(" or "),
             election(&partitions)
         ),
-        Hold::ForLastLeader(id, partitions) => {
-            format!(
-                "{}. Broker {id} led them last, so its replicas are probably the longest",
-                election(&partitions)
-            )
-        }
         Hold::UntilElection(partitions) => election(&partitions),
     }
 }

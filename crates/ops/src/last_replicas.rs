@@ -89,9 +89,6 @@ pub enum Hold {
     UntilFenced,
     /// These other brokers may have all records of those partitions. Other partitions may wait for other brokers.
     UntilReturn(BTreeSet<NodeId>, Vec<TopicPartition>),
-    /// This running broker led these partitions last, and then crashed. It is elected once the held broker is not eligible any more.
-    /// A forced election could take a shorter replica.
-    ForLastLeader(NodeId, Vec<TopicPartition>),
     /// No other replica of these partitions is known to be complete.
     UntilElection(Vec<TopicPartition>),
 }
@@ -120,7 +117,7 @@ fn hold_with(
     elects_any: impl Fn(&TopicPartition) -> bool,
 ) -> Option<Hold> {
     let is_fenced = image.cluster.broker(broker).is_none_or(|it| it.fenced);
-    let mut by_others = BTreeMap::<(BTreeSet<NodeId>, Option<NodeId>), Vec<_>>::new();
+    let mut by_others = BTreeMap::<BTreeSet<NodeId>, Vec<_>>::new();
     for (name, it) in replicas(image, broker).filter(|(_, it)| it.replicas().len() > 1) {
         let eligible = it.eligible();
         let complete = || it.isr().iter().chain(&eligible);
@@ -136,38 +133,15 @@ fn hold_with(
         if !is_fenced || it.leader().is_some() {
             return Some(Hold::UntilFenced);
         }
-        let (running, stopped) = match successor(it, broker) {
-            Some(id) if image.cluster.broker(id).is_some_and(|it| it.is_active()) => {
-                (Some(id), None)
-            }
-            other => (None, other),
-        };
-        let others = complete().copied().filter(|id| *id != broker).chain(stopped).collect();
-        by_others.entry((others, running)).or_default().push(name);
+        let others = complete().copied().filter(|id| *id != broker).collect();
+        by_others.entry(others).or_default().push(name);
     }
     // Elections come last, so that they can choose among the brokers that have returned.
-    let ((others, last_leader), partitions) = by_others.pop_last()?;
-    if let Some(id) = last_leader {
-        return Some(Hold::ForLastLeader(id, partitions));
-    }
+    let (others, partitions) = by_others.pop_last()?;
     match others.is_empty() {
         true => Some(Hold::UntilElection(partitions)),
         false => Some(Hold::UntilReturn(others, partitions)),
     }
-}
-
-/// The last leader, if it waits only for this broker, which is the last eligible one (KIP-966).
-fn successor(partition: &Partition, broker: NodeId) -> Option<NodeId> {
-    match (partition.isr(), partition.elr(), partition.last_known_elr()) {
-        ([], [eligible], [last]) if *eligible == broker && *last != broker => Some(*last),
-        _ => None,
-    }
-}
-
-/// The partitions whose last leader is elected at once if this broker starts as after a crash.
-pub fn with_running_successor(view: &ClusterView<'_>, broker: NodeId) -> Vec<TopicPartition> {
-    let has_one = |it: &Partition| successor(it, broker).is_some_and(|id| view.may_lead(it, id));
-    replicas(view.image(), broker).filter(|(_, it)| has_one(it)).map(|(name, _)| name).collect()
 }
 
 /// A partition that only this broker had, and that it lacks. Kafka would create it again, empty, and would not start once the disk

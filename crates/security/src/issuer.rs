@@ -85,7 +85,7 @@ fn call(
     static FAILURES: Mutex<BTreeMap<String, usize>> = Mutex::new(BTreeMap::new());
     let all = || FAILURES.lock().unwrap_or_else(PoisonError::into_inner);
     let failures = all().get(url).copied().unwrap_or(0);
-    body(send(agent(settings, failures)?)).inspect_err(|_| {
+    body(send(agent(url, settings, failures)?)).inspect_err(|_| {
         // Calls that fail together count once, or they could skip the address that works.
         all().insert(url.to_owned(), failures + 1);
     })
@@ -109,11 +109,13 @@ pub(crate) fn check_stores(settings: &TlsSettings) -> Result<(), String> {
 }
 
 /// Reads the stores for each call, so that they can be renewed.
-fn agent(settings: &OauthSettings, failures: usize) -> Result<ureq::Agent, String> {
+fn agent(url: &str, settings: &OauthSettings, failures: usize) -> Result<ureq::Agent, String> {
     let tls = settings.issuer_tls.as_ref().map(tls_config).transpose();
     let tls = tls.map_err(|error| error.to_string())?.unwrap_or_default();
     // Like Java, it ignores variables such as HTTPS_PROXY, which the library would use even for this machine.
     let config = ureq::Agent::config_builder().timeout_global(Some(HTTP_TIMEOUT)).proxy(None);
+    // After a redirect without TLS, anybody on the way could supply the keys.
+    let config = config.https_only(url.to_ascii_lowercase().starts_with("https:"));
     Ok(BlockingResolver::of_process().http_agent(
         config.tls_config(tls).build(),
         Fallback::LastKnown,
@@ -167,7 +169,7 @@ mod tests {
     fn proxy_variables_are_ignored() {
         const PROXY: &str = "http://127.0.0.1:1";
         if std::env::var("ALL_PROXY").is_ok_and(|it| it == PROXY) {
-            let agent = agent(&OauthSettings::default(), 0).unwrap();
+            let agent = agent("", &OauthSettings::default(), 0).unwrap();
             return assert!(agent.config().proxy().is_none());
         }
         // Other threads read the environment, so the test runs again in a process of its own.

@@ -324,7 +324,7 @@ fn issuer_may_take_a_shorter_key_with_the_same_id() {
     wait_until("it is used", || source.current().is_ok_and(|it| it.reveal() == short));
 }
 
-/// Responds over TLS, and only to a client with a certificate. Returns its URL.
+/// Responds over TLS, and only to a client with a certificate. Returns its URL. The path `/to/URL` redirects.
 fn serve_keys_privately(settings: &TlsSettings) -> String {
     let config = quorate_security::tls::server(settings).expect("usable stores").config;
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
@@ -333,8 +333,16 @@ fn serve_keys_privately(settings: &TlsSettings) -> String {
         for stream in listener.incoming().flatten() {
             let connection = rustls::ServerConnection::new(config.clone()).expect("a connection");
             let mut reader = BufReader::new(rustls::StreamOwned::new(connection, stream));
-            if reader.by_ref().lines().map_while(Result::ok).any(|line| line.is_empty()) {
-                let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n", KEYS.len());
+            let lines =
+                reader.by_ref().lines().map_while(Result::ok).take_while(|it| !it.is_empty());
+            if let Some(path) = String::from_iter(lines).split(' ').nth(1) {
+                let status = path
+                    .strip_prefix("/to/")
+                    .map_or("200 OK".to_owned(), |it| format!("302 Found\r\nLocation: {it}"));
+                let head = format!(
+                    "HTTP/1.1 {status}\r\nConnection: close\r\nContent-Length: {}\r\n\r\n",
+                    KEYS.len()
+                );
                 let _ = reader.get_mut().write_all((head + KEYS).as_bytes());
             }
         }
@@ -391,6 +399,17 @@ fn issuer_with_a_private_authority_is_trusted_by_options_of_the_login_module() {
     wait_until("the option is named", || {
         other.failure().is_some_and(|it| it.contains("ssl.truststore.location"))
     });
+}
+
+#[test]
+fn redirect_must_keep_tls() {
+    let ((url, settings, _home), plain) = (private_issuer(), Issuer::default());
+    plain.answers(200, KEYS);
+    for (target, is_followed) in [(url.clone(), true), (plain.start(), false)] {
+        let keys = KeySource::open(&format!("{url}to/{target}"), &settings).expect("usable");
+        wait_until("it has an answer", || lets_in(&keys) || keys.failure().is_some());
+        assert_eq!(lets_in(&keys), is_followed, "{:?}", keys.failure());
+    }
 }
 
 #[test]

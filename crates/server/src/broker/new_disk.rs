@@ -3,8 +3,7 @@
 use quorate_base::{NodeId, Uuid};
 use quorate_controller::cluster_view::ClusterView;
 use quorate_ops::last_replicas::{
-    Hold, hold, lost_only_replica, should_give_up_eligibility, with_running_successor,
-    without_running_replica,
+    Hold, hold, lost_only_replica, should_give_up_eligibility, without_running_replica,
 };
 use quorate_ops::what_if::TopicPartition;
 use quorate_storage::{FileDisk, MetaProperties, PARTITION_METADATA};
@@ -88,9 +87,10 @@ impl DiskCheck {
         }
     }
 
-    /// Takes the file with the operator's consent, and drops the partitions for which it does not count any more.
-    fn update_consent(&self, open: &[TopicPartition], wait: &mut Wait) {
-        let lost = || open.iter().map(ToString::to_string);
+    /// Takes the file with the operator's consent, and drops the partitions that have a running replica.
+    fn update_consent(&self, view: &ClusterView<'_>, wait: &mut Wait) {
+        let lost =
+            || without_running_replica(view, self.broker).into_iter().map(|it| it.to_string());
         if fs::remove_file(self.home.join(ACCEPT_LOSS)).is_err() {
             wait.accepted =
                 wait.accepted.take().map(|old| lost().filter(|it| old.contains(it)).collect());
@@ -107,31 +107,21 @@ impl DiskCheck {
     pub fn prepare_start(&self, view: &ClusterView<'_>, is_settled: bool) -> Result<(), String> {
         self.watch();
         let wait = &mut *self.wait.borrow_mut();
+        self.update_consent(view, wait);
         // The list of an earlier check, if there is one.
         let _ = fs::remove_file(self.home.join(ELECTIONS));
         let now = Vec::from_iter(self.dirs.iter().map(|it| Listing::read(it, None)));
-        let first = wait.first.clone();
         let lacks = |partition: &TopicPartition, directory| {
             // Kafka creates no replica again while a directory has failed.
             let is_missing =
                 |it: &Option<Listing>| it.as_ref().is_some_and(|it| it.lacks(partition, directory));
-            first.iter().all(is_missing) || now.iter().all(is_missing)
+            wait.first.iter().all(is_missing) || now.iter().all(is_missing)
         };
-        // The empty replica of these partitions cannot make a running one delete its records.
-        let mut open = without_running_replica(view, self.broker);
-        let gives_up = should_give_up_eligibility(view.image(), self.broker, lacks);
-        if gives_up {
-            open.extend(with_running_successor(view, self.broker));
-        }
-        self.update_consent(&open, wait);
         let matters = |it: &TopicPartition| {
             wait.accepted.as_ref().is_none_or(|all| !all.contains(&it.to_string()))
         };
         let is_lost = |it: &TopicPartition, directory| lacks(it, directory) && matters(it);
         let why = match hold(view, self.broker, is_settled, is_lost) {
-            Some(Hold::ForLastLeader(id, all)) if open.contains(&all[0]) => {
-                Some(advise_successor(id, &all[0], &self.home))
-            }
             Some(hold) => Some(advise(hold, &self.home, wait.accepted.is_some())),
             None => lost_only_replica(view.image(), self.broker, is_lost)
                 .map(|it| advise_consent(&it, &self.home)),
@@ -142,11 +132,10 @@ impl DiskCheck {
         }
         if wait.accepted.is_some() {
             tracing::warn!(
-                "the broker starts without partitions that it may lead, as {ACCEPT_LOSS} has allowed. If they stay offline once it runs, \
-                 use kafka-leader-election.sh --election-type preferred"
+                "the broker starts without partitions that it may lead, as {ACCEPT_LOSS} has allowed"
             );
         }
-        if gives_up {
+        if should_give_up_eligibility(view.image(), self.broker, lacks) {
             tracing::warn!(
                 "the broker lacks replicas for which it is an eligible leader, so it starts as after a crash"
             );
@@ -169,16 +158,10 @@ fn advise(hold: Hold, home: &Path, has_consent: bool) -> String {
             "wait a few seconds, until the quorum has fenced all brokers that are down".to_owned()
         }
         Hold::UntilReturn(others, partitions) => format!(
-            "start broker {}, which may have all records of {}. If it waits for this one, stop both, and copy its folders of such partitions \
-             here. Only if that copy is lost too, keep that broker stopped, and {}",
+            "start broker {}, which may have all records of {}. Only if that copy is lost too, keep that broker stopped, and {}",
             Vec::from_iter(others.iter().map(NodeId::to_string)).join(" or "),
             partitions[0],
             advise_election(&partitions, &elections)
-        ),
-        Hold::ForLastLeader(id, partitions) => format!(
-            "{}. Broker {id} led {} last, so its replica is probably the longest",
-            advise_election(&partitions, &elections),
-            partitions[0]
         ),
         Hold::UntilElection(partitions) => advise_election(&partitions, &elections),
     };
@@ -191,15 +174,6 @@ fn advise(hold: Hold, home: &Path, has_consent: bool) -> String {
         "log.dirs lacks a disk with partitions that this broker could come to lead. The other replicas would then delete their records. \
          Stop this node, put that disk back, and start it again. If the disk is lost for good, {next}. Only if all their other replicas \
          are lost too: touch {}. See \"A broker has a new disk\" in docs/guide/combined.md",
-        home.join(ACCEPT_LOSS).display()
-    )
-}
-
-fn advise_successor(id: NodeId, partition: &TopicPartition, home: &Path) -> String {
-    format!(
-        "log.dirs lacks a disk with the last replica of partitions such as {partition} that is known to be complete. Stop this node, put that \
-         disk back, and start it again. If the disk is lost for good: touch {}. The quorum then elects broker {id}, which led last and has \
-         crashed since. Do not force an election, because that may take a shorter replica",
         home.join(ACCEPT_LOSS).display()
     )
 }
@@ -314,36 +288,6 @@ mod tests {
         node.change(1, &[], &[1, 2]);
         let why = node.start().unwrap_err();
         assert!(why.contains("start broker 2") && why.contains(ELECTIONS), "{why}");
-    }
-
-    #[test]
-    fn last_leader_that_has_crashed_needs_no_forced_election() {
-        let mut node = Node::new();
-        node.change(1, &[], &[1]);
-        let last_known_elr = Some(vec![2]);
-        let last = PartitionChangeRecord {
-            topic_id: TOPIC,
-            partition_id: 1,
-            last_known_elr,
-            ..Default::default()
-        };
-        node.image.apply(&last.into()).unwrap();
-        assert!(node.start().is_err_and(|it| it.contains("start broker 2")));
-        let log_dirs = vec![Uuid::from_u128(203)];
-        let other =
-            RegisterBrokerRecord { broker_id: 2, fenced: false, log_dirs, ..Default::default() };
-        node.image.apply(&other.into()).unwrap();
-
-        // The broker stays eligible for a replica that it still has, so its empty one would lead too.
-        node.change(0, &[], &[1]);
-        fs::write(node.path(ACCEPT_LOSS), "").unwrap();
-        assert!(node.start().is_err_and(|it| it.contains("Broker 2 led a-1 last")));
-
-        node.change(0, &[2], &[]);
-        assert!(node.start().is_err_and(|it| it.contains("then elects broker 2")));
-        fs::write(node.path(CLEAN_SHUTDOWN), "").unwrap();
-        fs::write(node.path(ACCEPT_LOSS), "").unwrap();
-        assert!(node.start().is_ok() && !node.path(CLEAN_SHUTDOWN).exists());
     }
 
     #[test]
