@@ -133,7 +133,10 @@ fn hold_with(
         if !is_fenced || it.leader().is_some() {
             return Some(Hold::UntilFenced);
         }
-        let others = complete().copied().filter(|id| *id != broker).collect();
+        // A last leader that has crashed is not eligible any more, but may still have more records than the others.
+        let is_down = |id: &&NodeId| image.cluster.broker(**id).is_some_and(|it| !it.is_active());
+        let last_leader = it.last_known_elr().iter().filter(is_down);
+        let others = complete().chain(last_leader).copied().filter(|id| *id != broker).collect();
         by_others.entry(others).or_default().push(name);
     }
     // Elections come last, so that they can choose among the brokers that have returned.

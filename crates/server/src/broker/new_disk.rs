@@ -132,7 +132,8 @@ impl DiskCheck {
         }
         if wait.accepted.is_some() {
             tracing::warn!(
-                "the broker starts without partitions that it may lead, as {ACCEPT_LOSS} has allowed"
+                "the broker starts without partitions that it may lead, as {ACCEPT_LOSS} has allowed. If they stay offline once it runs, \
+                 use kafka-leader-election.sh --election-type preferred"
             );
         }
         if should_give_up_eligibility(view.image(), self.broker, lacks) {
@@ -158,7 +159,7 @@ fn advise(hold: Hold, home: &Path, has_consent: bool) -> String {
             "wait a few seconds, until the quorum has fenced all brokers that are down".to_owned()
         }
         Hold::UntilReturn(others, partitions) => format!(
-            "start broker {}, which may have all records of {}. Only if that copy is lost too, keep that broker stopped, and {}",
+            "start broker {}, which may have all records of {}. If it waits for this one, see the guide. Only if that copy is lost too, keep that broker stopped, and {}",
             Vec::from_iter(others.iter().map(NodeId::to_string)).join(" or "),
             partitions[0],
             advise_election(&partitions, &elections)
@@ -191,8 +192,9 @@ fn advise_election(partitions: &[TopicPartition], file: &Path) -> String {
     let list = json!({"partitions": Vec::from_iter(partitions.iter().map(entry))});
     match fs::write(file, list.to_string()) {
         Ok(()) => format!(
-            "elect other replicas for these {} partition(s) only: kafka-leader-election.sh --bootstrap-server HOST:PORT --election-type \
-             unclean --path-to-json-file {}. That takes the first running replica, not the longest, so compare them first",
+            "elect other replicas for these {} partition(s) only. An election takes the first running replica, and the longer ones delete \
+             their records. So FIRST compare their sizes with kafka-log-dirs.sh, and stop the brokers with shorter ones. Then: \
+             kafka-leader-election.sh --bootstrap-server HOST:PORT --election-type unclean --path-to-json-file {}",
             partitions.len(),
             file.display()
         ),
@@ -288,6 +290,36 @@ mod tests {
         node.change(1, &[], &[1, 2]);
         let why = node.start().unwrap_err();
         assert!(why.contains("start broker 2") && why.contains(ELECTIONS), "{why}");
+    }
+
+    #[test]
+    fn last_leader_must_return_before_the_replicas_are_compared() {
+        let mut node = Node::new();
+        node.change(1, &[], &[1]);
+        let last_known_elr = Some(vec![2]);
+        let last = PartitionChangeRecord {
+            topic_id: TOPIC,
+            partition_id: 1,
+            last_known_elr,
+            ..Default::default()
+        };
+        node.image.apply(&last.into()).unwrap();
+        for (fenced, advice) in
+            [(true, "start broker 2"), (false, "for good, elect other replicas")]
+        {
+            let log_dirs = vec![Uuid::from_u128(203)];
+            node.image
+                .apply(
+                    &RegisterBrokerRecord { broker_id: 2, fenced, log_dirs, ..Default::default() }
+                        .into(),
+                )
+                .unwrap();
+            let why = node.start().unwrap_err();
+            assert!(why.contains(advice) && why.contains("FIRST compare"), "{why}");
+        }
+        // It may have returned with an empty disk, so no consent lets it take over.
+        fs::write(node.path(ACCEPT_LOSS), "").unwrap();
+        assert!(node.start().is_err());
     }
 
     #[test]
