@@ -119,11 +119,9 @@ fn judge_end(
     match judge_changes(broker, dirs, copy, from) {
         Changes::None => BrokersCopy::NothingMore,
         Changes::Committed(proof) => BrokersCopy::Committed(format!("the broker {proof}")),
-        Changes::Lasting { time, shrink_isr }
-            if is_worth_a_wait(time, shrink_isr, fetch_timeout) =>
-        {
+        Changes::Lasting { time, protect } if is_worth_a_wait(time, protect, fetch_timeout) => {
             BrokersCopy::Committed(format!(
-                "the broker has later records of {} s, in which a replica leaves an ISR",
+                "the broker has later records of {} s, with a smaller ISR or another retention",
                 time.as_secs()
             ))
         }
@@ -140,8 +138,8 @@ pub(crate) enum Changes {
     /// No proof, but many records over this time. Only a leader that does not resign writes them without a commit.
     Lasting {
         time: Duration,
-        /// Whether they take a replica out of an ISR. Without them, that replica could lead, and the others would truncate theirs.
-        shrink_isr: bool,
+        /// See [`protect_partitions`].
+        protect: bool,
     },
     /// With what shows that, as the rest of a sentence about the node.
     Committed(String),
@@ -167,7 +165,7 @@ pub(crate) fn judge_changes(
     } else if differences(before, after).is_empty() {
         Changes::None
     } else if let Some(time) = lasting_time(&earlier, from) {
-        Changes::Lasting { time, shrink_isr: shrinks_isr(before, after) }
+        Changes::Lasting { time, protect: protect_partitions(before, after) }
     } else {
         Changes::Unproven
     }
@@ -182,6 +180,20 @@ fn lasting_time(log: &LogState, from: Offset) -> Option<Duration> {
         .then(|| Duration::from_millis(ms.unsigned_abs()))
 }
 
+/// Whether a broker could delete records of partitions without these changes: because of a former retention, or because a replica
+/// that has left its ISR leads.
+fn protect_partitions(before: &Image, after: &Image) -> bool {
+    let deletes = |name: &str| name.contains("retention") || name.ends_with("cleanup.policy");
+    let changes_deletion = before.diff(after).configs().any(|it| {
+        let mut names = it.old.into_iter().chain(it.new).flat_map(|all| all.keys());
+        names.any(|name| {
+            deletes(name)
+                && it.old.and_then(|all| all.get(name)) != it.new.and_then(|all| all.get(name))
+        })
+    });
+    changes_deletion || shrinks_isr(before, after)
+}
+
 fn shrinks_isr(before: &Image, after: &Image) -> bool {
     let complete = |it: &Partition| Vec::from_iter(it.isr().iter().chain(it.elr()).copied());
     let mut changed = before
@@ -193,8 +205,8 @@ fn shrinks_isr(before: &Image, after: &Image) -> bool {
 
 /// Whether a broker must wait for records that last this long. A leader resigns after one and a half fetch timeouts without a majority.
 /// But an only voter never does, even while its disk hangs. So the broker waits only if its start could lose records of partitions.
-fn is_worth_a_wait(time: Duration, shrink_isr: bool, fetch_timeout: Duration) -> bool {
-    shrink_isr && time > fetch_timeout.saturating_mul(3)
+fn is_worth_a_wait(time: Duration, protect: bool, fetch_timeout: Duration) -> bool {
+    protect && time > fetch_timeout.saturating_mul(3)
 }
 
 /// A partition whose folder names a leader epoch that only the later image has.
@@ -239,7 +251,7 @@ fn newest_files(log: &LogState) -> Vec<PathBuf> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_protocol::records::{PartitionRecord, TopicRecord};
+    use quorate_protocol::records::{ConfigRecord, PartitionRecord, TopicRecord};
 
     const TOPIC: Uuid = Uuid::from_u128(200);
 
@@ -289,12 +301,30 @@ mod tests {
     }
 
     #[test]
-    fn broker_waits_for_lasting_records_only_if_they_shrink_an_isr() {
+    fn broker_waits_for_lasting_records_only_if_they_protect_partitions() {
         let waits = |after: &[i32], fetch_seconds| {
-            let shrinks = shrinks_isr(&with(&[1, 2], 0), &with(after, 1));
+            let shrinks = protect_partitions(&with(&[1, 2], 0), &with(after, 1));
             is_worth_a_wait(Duration::from_secs(90), shrinks, Duration::from_secs(fetch_seconds))
         };
         assert_eq!([waits(&[1], 2), waits(&[2, 1], 2), waits(&[1], 60)], [true, false, false]);
+        let protects = |name: &str| {
+            let (before, mut after) = (with(&[1], 0), with(&[1], 0));
+            let (resource_name, name, value) = ("t".into(), name.into(), Some("1".into()));
+            after
+                .apply(
+                    &ConfigRecord {
+                        resource_type: 2,
+                        resource_name,
+                        name,
+                        value,
+                        ..Default::default()
+                    }
+                    .into(),
+                )
+                .unwrap();
+            protect_partitions(&before, &after)
+        };
+        assert_eq!(["retention.ms", "flush.ms"].map(protects), [true, false]);
     }
 
     #[test]
