@@ -40,7 +40,8 @@ fn plugins(properties: &Properties) -> Vec<&str> {
             it.value.trim().is_empty() || it.value.trim().starts_with("org.apache.kafka.");
         let is_provided = properties.get("config.providers").is_some()
             && it.value.contains("${")
-            && table::find(&it.key).is_some_and(|setting| setting.check(&it.value).is_err());
+            && table::find_prefixed(&it.key)
+                .is_some_and(|setting| setting.check(&it.value).is_err());
         names_class && !is_kafkas || it.key.starts_with("config.providers") || is_provided
     };
     properties.iter().filter(is_plugin).map(|it| it.key.as_str()).collect()

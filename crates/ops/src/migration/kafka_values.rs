@@ -13,7 +13,9 @@ const INTER_BROKER: &str = "inter.broker.listener.name";
 
 /// Why Kafka would not start with these settings. No text contains a secret.
 pub(super) fn obstacles(properties: &Properties) -> Vec<String> {
-    let mut found = Vec::from_iter(properties.iter().filter_map(wrong_value));
+    let mut found = Vec::from_iter(
+        properties.iter().filter(|it| is_used(properties, &it.key)).filter_map(wrong_value),
+    );
     found.extend(wrong_pairs(properties));
     let listeners = Vec::from_iter(parts(properties.value("listeners")).filter_map(parse_listener));
     found.extend(wrong_listeners(properties, &listeners));
@@ -21,9 +23,21 @@ pub(super) fn obstacles(properties: &Properties) -> Vec<String> {
     found
 }
 
+/// A file that is shared with brokers has settings that a controller never looks at.
+fn is_used(properties: &Properties, key: &str) -> bool {
+    match key.strip_prefix("listener.name.").and_then(|it| it.split_once('.')) {
+        Some((listener, _)) => {
+            parts(properties.value(NAMES)).any(|it| it.eq_ignore_ascii_case(listener))
+        }
+        None => key != "sasl.jaas.config",
+    }
+}
+
 /// Kafka's settings that have no effect on Quorate. It knows their types, but not their limits.
 pub(super) fn unchecked(properties: &Properties) -> Vec<&str> {
-    let is_unread = |key: &&str| table::find_in_kafka(key).is_some_and(|it| it.doc.is_none());
+    let is_unread = |key: &&str| {
+        table::find_in_kafka(key).is_some_and(|it| it.doc.is_none()) || table::is_retired(key)
+    };
     properties.iter().map(|it| it.key.as_str()).filter(is_unread).collect()
 }
 
@@ -41,9 +55,6 @@ fn wrong_value(property: &Property) -> Option<String> {
         _ if setting.name == "sasl.jaas.config" => {
             wrong_login(&Jaas::parse(value).ok()?)?.to_owned()
         }
-        "log.retention.ms" | "log.retention.minutes" | "log.retention.hours" if value == "0" => {
-            "is 0. Use 1 or more, or -1".to_owned()
-        }
         "log.cleanup.policy" | "compression.gzip.level" => {
             check(table::find_in(table::TOPIC, key.trim_start_matches("log."))?)?
         }
@@ -58,7 +69,11 @@ fn wrong_value(property: &Property) -> Option<String> {
 }
 
 fn wrong_login(jaas: &Jaas) -> Option<&'static str> {
-    if !jaas.module.contains('.') {
+    let own = ["plain.Plain", "scram.Scram", "oauthbearer.OAuthBearer"];
+    let is_known = own
+        .iter()
+        .any(|it| jaas.module == format!("org.apache.kafka.common.security.{it}LoginModule"));
+    if !jaas.module.contains('.') || jaas.module.starts_with("org.apache.kafka.") && !is_known {
         return Some("needs the module's full name, with its Java package");
     }
     jaas.lacks_quotes.then_some("has a name or value that is not a plain word. Put it in quotes")
@@ -72,6 +87,13 @@ fn wrong_pairs(properties: &Properties) -> Vec<String> {
     let mut found = Vec::new();
     if number("broker.id").zip(number("node.id")).is_some_and(|(old, new)| old != new) {
         found.push("broker.id differs from node.id. Remove it".to_owned());
+    }
+    let mut retentions =
+        ["log.retention.ms", "log.retention.minutes", "log.retention.hours"].into_iter();
+    if let Some(name) =
+        retentions.find(|it| properties.get(it).is_some()).filter(|it| number(it) == Some(0))
+    {
+        found.push(format!("{name} is 0. Use 1 or more, or -1"));
     }
     let (delay, idle) = ("connection.failed.authentication.delay.ms", "connections.max.idle.ms");
     if number(delay).zip(number(idle)).is_some_and(|(delay, idle)| delay >= idle) {
@@ -142,13 +164,18 @@ fn rules_of_kafka_name_the_setting_and_no_secret() {
     let of = |more: &str| {
         obstacles(&Properties::parse(format!("{base}{more}").as_bytes(), "f").unwrap()).join("\n")
     };
-    assert_eq!(of("num.io.threads=8\nsasl.jaas.config=a.M required password=\"4secret\";"), "");
+    assert_eq!(
+        of(
+            "num.io.threads=8\nlistener.name.c.plain.sasl.jaas.config=a.M required password=\"4secret\";"
+        ),
+        ""
+    );
     for line in [
         "num.io.threads=many",
         "log.dirs=/a,",
         "broker.id=2",
         "controller.listener.names=C,D",
-        "sasl.jaas.config=a.M required password=4secret;",
+        "listener.name.c.plain.sasl.jaas.config=a.M required password=4secret;",
     ] {
         let found = of(line);
         assert!(found.starts_with(line.split('=').next().unwrap()), "{line}: {found}");
