@@ -46,6 +46,8 @@ pub struct Healer {
     tasks: Vec<(Kind, TaskId, Time)>,
     /// Whether no operation ran when the last observation was checked.
     was_free: bool,
+    /// The repairs that wait for a broker that is down.
+    held_back: Vec<Kind>,
     start: Instant,
 }
 
@@ -66,6 +68,7 @@ impl Healer {
             watch: Watch::default(),
             tasks: Vec::new(),
             was_free: true,
+            held_back: Vec::new(),
             start: Instant::now(),
         };
         (healer, receiver)
@@ -134,12 +137,14 @@ impl Healer {
         let is_spared = |it: &KnownFinding| {
             is_dead(it) && dead_delay.is_none_or(|delay| it.since + delay > now)
         };
+        self.held_back = healing.delays.keys().copied().collect();
         if self.watch.known().iter().any(is_spared) {
             healing.delays.retain(|kind, _| match kind {
                 Kind::DeadBroker | Kind::DeadDisk => dead_delay.is_some(),
                 _ => matches!(kind, Kind::FullDisk | Kind::DemotedBroker),
             });
         }
+        self.held_back.retain(|it| !healing.delays.contains_key(it));
         let Some((kind, request)) = self.watch.next_repair(now, &healing) else { return };
         let restart_time = healing
             .delays
@@ -211,8 +216,13 @@ impl Healer {
             let kind = it.finding.problem.kind();
             let age = i64::try_from(now.since(it.since).as_millis()).unwrap_or(i64::MAX);
             let repair = self.tasks.iter().find(|(of, _, at)| *of == kind && it.since <= *at);
+            let mut finding = it.finding.clone();
+            if self.held_back.contains(&kind) {
+                finding.details +=
+                    "; its repair waits, because it would also empty a broker that is down";
+            }
             Detected {
-                finding: it.finding.clone(),
+                finding,
                 since_ms: wall_ms.saturating_sub(age),
                 task: repair.map(|(_, task, _)| *task),
             }
@@ -330,6 +340,29 @@ mod tests {
         assert_eq!(
             requested(&[(Problem::EmptyBroker(NodeId(1)), 60), (dead, 10)], 1.0).await,
             None
+        );
+    }
+
+    #[tokio::test]
+    async fn repair_that_waits_says_why() {
+        let (requests, controls) =
+            (tokio::sync::mpsc::channel(1).0, watch::channel(Controls::default()).1);
+        let (mut healer, detections) =
+            Healer::new(&Settings::new(Vec::new(), Options::default()), requests, controls);
+        let problems =
+            [Problem::DeadBroker(NodeId(3)), Problem::DeadDisk(NodeId(1), "/a".to_owned())];
+        healer.watch.update(
+            Time::ZERO,
+            problems.map(|problem| Finding { problem, details: String::new() }).into(),
+        );
+        healer.repair(Time::ZERO, 1.0, Healing { delays: [(Kind::DeadDisk, MINUTE)].into() }).await;
+        healer.publish(Time::ZERO);
+        assert!(
+            detections
+                .borrow()
+                .iter()
+                .map(|it| it.finding.details.contains("waits"))
+                .eq([false, true])
         );
     }
 

@@ -102,6 +102,34 @@ async fn only_a_few_clients_copy_the_tasks_at_once() {
 }
 
 #[tokio::test]
+async fn polls_for_a_missing_task_leave_their_places_to_others() {
+    let fixture = Fixture::start(settings()).await;
+    let poll = |id: u64| {
+        format!(
+            "GET /kafkacruisecontrol/user_tasks?json=true&user_task_ids=00000000-0000-4000-8000-{id:012}"
+        )
+    };
+    let mut waiting = Vec::new();
+    for _ in 0..20 {
+        waiting.push(connect(&fixture).await);
+    }
+    for (id, stream) in (0..).zip(&mut waiting) {
+        let head = fixture.client.head(&poll(id), &[], "", "keep-alive");
+        stream.write_all(head.as_bytes()).await.expect("sent");
+    }
+    let asked = || {
+        fixture
+            .operations
+            .change(|world| Vec::from_iter(world.taken.iter().map(|it| format!("{it:?}"))))
+    };
+    until(|| std::collections::BTreeSet::from_iter(asked()).len() == 20).await;
+    // With a permit for its whole wait, each client would poll many times before the next one's turn.
+    let all = asked();
+    let last_turn = all.iter().filter_map(|it| all.iter().position(|other| other == it)).max();
+    assert!(last_turn < Some(150), "{last_turn:?}");
+}
+
+#[tokio::test]
 async fn costly_patterns_delay_no_other_read() {
     let mut settings = settings();
     settings.metrics = Some(("127.0.0.1".into(), 0));

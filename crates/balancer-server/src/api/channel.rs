@@ -7,7 +7,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout_at};
 
 /// The pause between two polls.
-const INTERVAL: Duration = Duration::from_millis(200);
+pub(super) const INTERVAL: Duration = Duration::from_millis(200);
 
 #[derive(Clone, Debug)]
 pub(crate) struct Channel(Requests);
@@ -41,28 +41,19 @@ impl Channel {
         }
     }
 
-    /// Returns the tasks with these ids, or all tasks. A task that another balancer has just created may arrive a
-    /// moment later. So missing tasks are polled for until `patience` is over.
+    /// Returns the tasks with these ids, or all tasks.
     pub(crate) async fn tasks(
         &self,
         ids: &[TaskId],
-        patience: Duration,
         deadline: Instant,
     ) -> Result<Vec<Task>, Refused> {
-        let give_up = Instant::now() + patience;
-        loop {
-            let asked = self.ask_until(ClientRequest::Tasks(ids.to_vec()), deadline);
-            let response = timeout_at(deadline, asked).await.unwrap_or_else(|_| {
-                Err(Refused::Unavailable { why: "The operations do not respond.".into() })
-            })?;
-            let ClientResponse::Tasks(tasks) = response else {
-                return Err(unexpected());
-            };
-            let is_complete = ids.iter().all(|id| tasks.iter().any(|task| task.id == *id));
-            if is_complete || Instant::now() >= give_up.min(deadline) {
-                return Ok(tasks);
-            }
-            sleep(INTERVAL).await;
+        let asked = self.ask_until(ClientRequest::Tasks(ids.to_vec()), deadline);
+        let response = timeout_at(deadline, asked).await.unwrap_or_else(|_| {
+            Err(Refused::Unavailable { why: "The operations do not respond.".into() })
+        })?;
+        match response {
+            ClientResponse::Tasks(tasks) => Ok(tasks),
+            _ => Err(unexpected()),
         }
     }
 
@@ -70,7 +61,7 @@ impl Channel {
     pub(crate) async fn planned(&self, mut task: Task, deadline: Instant) -> Task {
         while task.status == TaskStatus::Planning && Instant::now() < deadline {
             sleep(INTERVAL).await;
-            let newer = self.tasks(&[task.id], Duration::ZERO, deadline).await;
+            let newer = self.tasks(&[task.id], deadline).await;
             if let Some(newer) = newer.ok().and_then(|tasks| tasks.into_iter().next()) {
                 task = newer;
             }

@@ -17,11 +17,11 @@ use super::user_tasks::user_tasks;
 use super::{admin, past};
 use crate::clock::wall_ms;
 use crate::{Controls, Detections, Observation, Observations, Requests};
-use quorate_operations::{ClientRequest, ClientResponse, ExecutorState, TaskId, TaskStatus};
+use quorate_operations::{ClientRequest, ClientResponse, ExecutorState, Task, TaskId, TaskStatus};
 use serde_json::{Value, json};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 
@@ -221,16 +221,7 @@ impl Api {
         let ids: Vec<TaskId> =
             distinct(query.list("user_task_ids").iter().map(parse).collect::<Result<_, _>>()?);
         query.parsed::<usize>("entries")?;
-        let deadline = Instant::now() + self.settings.wait_max;
-        let permits = if is_admin { &self.task_reads_of_admins } else { &self.task_reads };
-        let turn = timeout(self.settings.wait_max, permits.clone().acquire_owned()).await;
-        let turn = turn.map_err(|_| poll_again("Too many clients read the tasks."))?;
-        let found = self.channel.tasks(&ids, MISSING_TASK_PATIENCE, deadline).await;
-        // After any other error, Strimzi's operator would abandon a running rebalance.
-        let tasks = found.map_err(|refused| match ApiError::from(refused) {
-            ApiError::Failed(why) => poll_again(&why),
-            other => other,
-        })?;
+        let (tasks, turn) = self.read_tasks(&ids, is_admin).await?;
         // If an operator polls a single task, only an error response can show it why the task failed.
         if let ([_], [task]) = (&ids[..], &tasks[..])
             && query.is_true("fetch_completed_task", false)
@@ -244,6 +235,38 @@ impl Api {
             user_tasks(&tasks, &query)
         });
         Ok(body.await.map_err(|_| stopped())?.into())
+    }
+
+    /// The tasks, and the permit for their copies. A task that another balancer has just created may arrive a moment later. So this
+    /// polls for missing ones, and leaves the permit to others meanwhile.
+    async fn read_tasks(
+        &self,
+        ids: &[TaskId],
+        is_admin: bool,
+    ) -> Result<(Vec<Task>, OwnedSemaphorePermit), ApiError> {
+        let permits = if is_admin { &self.task_reads_of_admins } else { &self.task_reads };
+        let deadline = Instant::now() + self.settings.wait_max;
+        let give_up = deadline.min(Instant::now() + MISSING_TASK_PATIENCE);
+        loop {
+            let turn = timeout(self.settings.wait_max, permits.clone().acquire_owned()).await;
+            let turn = turn
+                .map_err(|_| poll_again("Too many clients read the tasks."))?
+                .map_err(|_| stopped())?;
+            // After any other error, Strimzi's operator would abandon a running rebalance.
+            let tasks =
+                self.channel.tasks(ids, deadline).await.map_err(|refused| match ApiError::from(
+                    refused,
+                ) {
+                    ApiError::Failed(why) => poll_again(&why),
+                    other => other,
+                })?;
+            if ids.iter().all(|id| tasks.iter().any(|it| it.id == *id)) || Instant::now() >= give_up
+            {
+                return Ok((tasks, turn));
+            }
+            drop((tasks, turn));
+            tokio::time::sleep(super::channel::INTERVAL).await;
+        }
     }
 
     /// The state of the executor, and whether it is current. If the operations do not respond, returns the last known

@@ -216,7 +216,7 @@ impl Api {
     }
 
     async fn find_task(&self, id: TaskId, deadline: Instant) -> Result<Option<Task>, ApiError> {
-        let found = self.channel.tasks(&[id], Duration::ZERO, deadline).await?;
+        let found = self.channel.tasks(&[id], deadline).await?;
         Ok(found.into_iter().next())
     }
 }
