@@ -168,7 +168,7 @@ impl Remote {
                 Err(_) if start.elapsed() < RESTART_TIMEOUT => std::thread::sleep(POLL_INTERVAL),
                 Err(why) => {
                     return Err(Failure::failed(format!(
-                        "task {task} has not failed, but its state is unknown: {}. It goes on whenever a balancer runs. See `quorate balance status`",
+                        "the state of task {task} is unknown: {}. Unless it has ended, it goes on whenever a balancer runs. See `quorate balance status`",
                         why.message
                     )));
                 }
