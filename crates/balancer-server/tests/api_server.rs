@@ -126,7 +126,7 @@ async fn polls_for_a_missing_task_leave_their_places_to_others() {
     // With a permit for its whole wait, each client would poll many times before the next one's turn.
     let all = asked();
     let last_turn = all.iter().filter_map(|it| all.iter().position(|other| other == it)).max();
-    assert!(last_turn < Some(150), "{last_turn:?}");
+    assert!(last_turn < Some(60), "{last_turn:?}");
 }
 
 #[tokio::test]
