@@ -12,6 +12,7 @@ mod combined;
 mod command_config;
 mod diff;
 mod dump;
+mod elect;
 mod explain;
 mod failure;
 mod fsck;
@@ -49,7 +50,7 @@ use std::process::ExitCode;
 type Entry = (fn() -> Command, fn(&Parsed) -> Result<(), Failure>);
 
 /// All commands, in the order of the help text.
-const COMMANDS: [Entry; 23] = [
+const COMMANDS: [Entry; 24] = [
     (server::command, server::run),
     (storage_tool::command, storage_tool::run),
     (split_config::command, split_config::run),
@@ -66,6 +67,7 @@ const COMMANDS: [Entry; 23] = [
     (backup::command, backup::run),
     (restore::command, restore::run),
     (recover::command, recover::run),
+    (elect::command, elect::run),
     (fsck::command, fsck::run),
     (diff::command, diff::run),
     (dump::command, dump::run),

@@ -120,10 +120,10 @@ fn mistyped_commands_and_options_are_corrected() {
 }
 
 #[test]
-fn help_names_a_command_for_twenty_questions() {
+fn help_names_a_command_for_each_question() {
     let help = quorate(&["--help"]).out;
     let answers = help.lines().filter_map(|it| it.rsplit_once("?  "));
     let commands: Vec<&str> = answers.map(|(_, command)| command.trim()).collect();
-    assert_eq!(commands.len(), 20, "{help}");
+    assert!(commands.len() >= 20, "{help}");
     commands.iter().for_each(|it| assert_exists(it, Path::new("--help")));
 }

@@ -22,14 +22,17 @@ pub fn versions_request() -> ApiVersionsRequest {
     }
 }
 
+fn no_topics() -> MetadataRequest {
+    MetadataRequest { topics: Some(Vec::new()), ..Default::default() }
+}
+
 impl Brokers {
     /// Asks the broker that has applied most of the metadata log. If that fails, any broker may respond.
     pub fn newest_metadata(
         &self,
         request: MetadataRequest,
     ) -> Result<MetadataResponse, ClientError> {
-        let no_topics = MetadataRequest { topics: Some(Vec::new()), ..Default::default() };
-        let cluster_id = self.call_any(no_topics)?.cluster_id;
+        let cluster_id = self.call_any(no_topics())?.cluster_id;
         let newest = self.newest_first().into_iter().take(NEWEST_TRIED_MAX);
         let mut responses = newest.filter_map(|mut it| it.call(request.clone()).ok());
         // A broker may advertise an address in another cluster.
@@ -37,6 +40,20 @@ impl Brokers {
             Some(response) => Ok(response),
             None => self.call_any(request),
         }
+    }
+
+    /// A connection to the broker that has applied most of the metadata log.
+    pub fn newest(&self) -> Result<Connection, ClientError> {
+        let cluster_id = self.call_any(no_topics())?.cluster_id;
+        let mut newest = self.newest_first().into_iter().take(NEWEST_TRIED_MAX);
+        let found = newest.find_map(|mut it| {
+            let response = it.call(no_topics()).ok()?;
+            (response.cluster_id == cluster_id).then_some(it)
+        });
+        found.ok_or_else(|| {
+            let why = format!("no broker responds at its advertised address within {PATIENCE:?}");
+            ClientError::Unexpected(why)
+        })
     }
 
     fn newest_first(&self) -> Vec<Connection> {

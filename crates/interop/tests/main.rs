@@ -31,6 +31,7 @@ mod console;
 mod controller_restarts;
 mod dashboards;
 mod default_level;
+mod elect;
 mod fast_fencing;
 mod files_for_kafka;
 mod guide;

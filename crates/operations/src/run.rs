@@ -27,7 +27,7 @@ pub(crate) const REQUESTS_MAX: usize = 1000;
 
 /// What an operator can do about partitions without a leader.
 const WITHOUT_LEADER: &str = "Start the brokers that have their replicas, with all their disks, then request a new plan. If a disk is \
-     lost for good, elect another replica, which may lack the last records: kafka-leader-election.sh --election-type unclean \
+     lost for good, elect another replica, which may lack the last records: quorate elect --lost-brokers ID \
      --topic TOPIC --partition NUMBER. Do not start the broker without its data before that: \
      it would lead with empty logs, and the other replicas would delete their records.";
 

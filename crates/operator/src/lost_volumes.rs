@@ -53,10 +53,7 @@ fn advice(hold: Hold) -> String {
 }
 
 fn election(partitions: &[TopicPartition]) -> String {
-    format!(
-        "elect other replicas of {}. That takes the first running replica, not the longest, so compare them first",
-        names(partitions)
-    )
+    format!("elect other replicas of {} with quorate elect", names(partitions))
 }
 
 fn names(partitions: &[TopicPartition]) -> String {

@@ -5,16 +5,21 @@ use crate::target::{FindError, Target, config_value, configs_request, find};
 use bytes::Bytes;
 use quorate_base::{NodeId, Offset};
 use quorate_client::{ClientError, Connection, Options};
-use quorate_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use quorate_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
 use quorate_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use quorate_protocol::messages::{FetchRequest, ListOffsetsRequest};
 use quorate_protocol::{AnyRequest, Request};
+use quorate_verify::ReplicaEnd;
 use std::collections::BTreeMap;
 
 /// Bytes that a broker returns at a time. A larger batch is returned whole.
 pub const FETCH_BYTES: i32 = 1024 * 1024;
 /// Kafka's id for tools that ask followers for offsets. Brokers do not count it as a replica either.
 const DEBUGGING_CONSUMER: i32 = -2;
+/// Kafka's id for consumers.
+const CONSUMER: i32 = -1;
+/// Kafka's id for a copy between a broker's disks. Only this id reads beyond the high watermark without counting as a replica.
+const LOCAL_COPY: i32 = -3;
 /// Asks for the first offset on the broker's own disks. Older segments may be in remote storage, which all replicas share.
 const EARLIEST_LOCAL: i64 = -4;
 /// Asks for the offset after the last record.
@@ -77,7 +82,29 @@ impl Replicas {
         from: &[(NodeId, Offset)],
         bytes_max: i32,
     ) -> Responses<Fetched> {
+        self.fetch_as(CONSUMER, target, from, bytes_max)
+    }
+
+    /// Where a replica ends, with the records above its high watermark. The partition needs no leader.
+    pub fn end(&mut self, target: &Target, broker: NodeId) -> Result<ReplicaEnd, ClientError> {
+        let start = only(self.log_starts(target, &[broker]))?;
+        let offset = only(self.log_ends(target, &[broker]))?;
+        if offset <= start {
+            return Ok(ReplicaEnd { epoch: None, offset });
+        }
+        let last = only(self.fetch_as(LOCAL_COPY, target, &[(broker, offset - 1)], 1))?;
+        ReplicaEnd::from_last_batch(offset, last.records).map_err(ClientError::Unexpected)
+    }
+
+    fn fetch_as(
+        &mut self,
+        replica_id: i32,
+        target: &Target,
+        from: &[(NodeId, Offset)],
+        bytes_max: i32,
+    ) -> Responses<Fetched> {
         let request = |offset| FetchRequest {
+            replica_state: ReplicaState { replica_id, ..Default::default() },
             // The requested records exist, so there is nothing to wait for. Empty partitions must not cost time either.
             max_wait_ms: 0,
             max_bytes: bytes_max,
@@ -217,6 +244,12 @@ impl Replicas {
         connection.start(&request)?;
         Ok(connection)
     }
+}
+
+/// The response of the one broker that was asked.
+fn only<T>(responses: Responses<T>) -> Result<T, ClientError> {
+    let missing = || Err(ClientError::Unexpected("no broker was asked".to_owned()));
+    responses.into_values().next().unwrap_or_else(missing)
 }
 
 fn each<T, U>(

@@ -11,6 +11,7 @@
 mod comparer;
 mod contents;
 mod difference;
+mod election;
 mod endings;
 mod log;
 mod old_format;
@@ -19,4 +20,5 @@ mod removed;
 pub use comparer::{Cleanup, Comparer, Outcome};
 pub use contents::ReadRecords;
 pub use difference::{Difference, Findings, Held, Kind};
+pub use election::{Election, Leaderless, Obstacle, ReplicaEnd};
 pub use endings::{Endings, Expiry};

@@ -243,8 +243,8 @@ impl Explanation {
         if self.replicas.len() > 1 && !complete.is_empty() {
             let warning = format!(
                 "start a broker only with its data. With an empty disk it may lead, and the other replicas then delete their records. \
-                 Force an election only if the data of {} is lost for good, and first stop brokers with new disks or shorter \
-                 replicas: it takes the first one that runs",
+                 Force an election only if the data of {} is lost for good. Use quorate elect: Kafka's tool takes the first \
+                 replica that runs, and not the best one",
                 joined(&complete, " and ")
             );
             lines.push(("warning", warning));
@@ -255,8 +255,8 @@ impl Explanation {
             lines.push(("warning", warning.to_owned()));
         }
         if last.is_empty() && self.replicas.len() > 1 {
-            let warning = "no replica is known to be complete, as after a change of min.insync.replicas during the outage. Those that were \
-                           in sync last probably are. Before you force an election, stop the others: it takes the first one that runs";
+            let warning = "no replica is known to be complete, as after a change of min.insync.replicas during the outage. Start all of them, \
+                           and use quorate elect: Kafka's tool takes the first replica that runs, and not the best one";
             lines.push(("warning", warning.to_owned()));
         }
         let last = self.partition.last_known_elr();

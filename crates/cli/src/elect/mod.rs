@@ -1,0 +1,166 @@
+//! `quorate elect`: an unclean election that takes the replica with the most records.
+
+mod cluster;
+
+use crate::args::{Parsed, bootstrap, command_config, flag, option, repeated};
+use crate::command_config::client_options;
+use crate::failure::Failure;
+use crate::shadow::arguments::Bootstrap;
+use clap::{ArgGroup, Command};
+use cluster::{Cluster, Compared};
+use quorate_base::NodeId;
+use quorate_client::{Options, TopicPartition};
+use quorate_verify::{Election, Obstacle};
+use quorate_verify_io::Target;
+use serde_json::Value;
+use std::collections::BTreeSet;
+
+/// Describes the command line.
+pub fn command() -> Command {
+    let choices = ["topic", "path-to-json-file", "all-topic-partitions"];
+    Command::new("elect")
+        .about("Let the replica with the most records lead, after a broker's disk is lost")
+        .long_about(
+            "Kafka's unclean election takes the first replica that runs, and the others delete what it lacks. This command compares \
+             the replicas of partitions without a leader, and elects the one with the latest records. Without --execute, it only shows \
+             its choice. The user needs DESCRIBE and READ for the topics, and ALTER for the cluster.",
+        )
+        .args([
+            bootstrap().help("Brokers to contact; one that responds is enough [default: $QUORATE_BOOTSTRAP]"),
+            command_config(),
+            option("topic", "TOPIC", "The partitions of this topic"),
+            option("partition", "N", "Only this partition of the topic").requires("topic"),
+            option("path-to-json-file", "FILE", "The partitions in this file, as for kafka-leader-election.sh"),
+            flag("all-topic-partitions", "All partitions. Only if the lost brokers have none of their disks left"),
+            repeated("lost-brokers", "ID,...", "Brokers whose replicas of these partitions are lost for good. All others must run"),
+            flag("execute", "Do it. Records that only the lost replicas have are gone then"),
+        ])
+        .group(ArgGroup::new("partitions").args(choices).required(true))
+        .after_help("Exit codes: 0 done, or shown, 1 failed, or a partition cannot get an election, 2 wrong usage")
+}
+
+/// Runs `quorate elect`.
+pub fn run(parsed: &Parsed) -> Result<(), Failure> {
+    let lost = parsed.values("lost-brokers").flat_map(|list| list.split(','));
+    let lost: Option<Vec<NodeId>> = lost.map(|id| id.trim().parse().ok()).collect();
+    let lost = lost.ok_or_else(|| Failure::usage("--lost-brokers takes broker ids: 11,12"))?;
+    let executes = parsed.has("execute");
+    let (mut cluster, targets) = connect(parsed)?;
+    let (mut chosen, mut blocked) = (Vec::new(), 0);
+    for target in targets.iter().filter(|it| it.leader.is_none()) {
+        let Some(compared) = cluster.compare(target)? else { continue };
+        let election = compared.partition.election(&lost);
+        out!("{}", text(target, &compared, &election));
+        let Ok(election) = election else {
+            blocked += 1;
+            continue;
+        };
+        if executes && let Err(why) = cluster.elect(target, &compared.partition, &election) {
+            outln!("  FAILED: {why}");
+            blocked += 1;
+            continue;
+        }
+        chosen.push((target, election.leader));
+    }
+    let (count, led) = (chosen.len(), targets.len() - chosen.len() - blocked);
+    if led > 0 {
+        outln!("{led} partition(s) have a leader, and need no election");
+    }
+    if count > 0 && executes {
+        cluster.await_leaders(&chosen)?;
+        outln!("{count} partition(s) have a new leader");
+    } else if count > 0 {
+        outln!(
+            "Nothing was changed. To elect {count} leader(s), add --execute. Records that only the lost replicas have are gone then, \
+             even if their disk returns"
+        );
+    }
+    match blocked {
+        0 => Ok(()),
+        _ => {
+            Err(Failure::failed(format!("{blocked} partition(s) stay without a leader, see above")))
+        }
+    }
+}
+
+/// The cluster, and the partitions that the arguments name.
+fn connect(parsed: &Parsed) -> Result<(Cluster, Vec<Target>), Failure> {
+    let partition = parsed.value("partition").map(|text| {
+        let wrong = |_| Failure::usage(format!("--partition: {text} is not a partition number"));
+        text.parse().map_err(wrong)
+    });
+    let listed = match parsed.has("all-topic-partitions") {
+        true => None,
+        false => parsed.value("path-to-json-file").map(read_list).transpose()?,
+    };
+    let addresses = Bootstrap::from_args(parsed)?.addresses;
+    let client = Options { client_id: "quorate-elect".to_owned(), ..Default::default() };
+    let client = client_options(parsed, &addresses, client)?;
+    let (cluster, mut targets) =
+        Cluster::connect(addresses, client, parsed.value("topic"), partition.transpose()?)?;
+    if let Some(mut listed) = listed {
+        targets.retain(|it| listed.remove(&(it.topic.clone(), it.partition)));
+        if let Some((topic, index)) = listed.first() {
+            return Err(Failure::usage(format!(
+                "--path-to-json-file: the cluster has no partition {topic}-{index}, or the user lacks the permission DESCRIBE for it"
+            )));
+        }
+    }
+    if targets.is_empty() {
+        return Err(Failure::failed("the cluster has no topic that the user may describe"));
+    }
+    Ok((cluster, targets))
+}
+
+fn read_list(path: &str) -> Result<BTreeSet<TopicPartition>, Failure> {
+    let wrong = |why: String| Failure::usage(format!("--path-to-json-file: {path}: {why}"));
+    let bytes = std::fs::read(path).map_err(|why| wrong(why.to_string()))?;
+    let json: Value = serde_json::from_slice(&bytes).map_err(|why| wrong(why.to_string()))?;
+    let entry = |it: &Value| {
+        Some((it["topic"].as_str()?.to_owned(), it["partition"].as_i64()?.try_into().ok()?))
+    };
+    let entries = json["partitions"].as_array().filter(|it| !it.is_empty());
+    entries.and_then(|it| it.iter().map(entry).collect()).ok_or_else(|| {
+        wrong(r#"expected {"partitions": [{"topic": "orders", "partition": 0}]}"#.to_owned())
+    })
+}
+
+fn text(target: &Target, compared: &Compared, election: &Result<Election, Obstacle>) -> String {
+    let mut text = match election {
+        Ok(election) => format!("{target}: broker {} is the best leader\n", election.leader),
+        Err(obstacle) => format!("{target}: NO ELECTION: {}\n", advice(obstacle)),
+    };
+    for id in &compared.partition.replicas {
+        match (compared.partition.ends.get(id), compared.failures.get(id)) {
+            (_, Some(why)) => text += &format!("  broker {id} cannot be read: {why}\n"),
+            (Some(end), None) => text += &format!("  broker {id} {end}\n"),
+            (None, None) => text += &format!("  broker {id} is not running\n"),
+        }
+    }
+    text
+}
+
+fn advice(obstacle: &Obstacle) -> String {
+    let list = |ids: &[NodeId]| Vec::from_iter(ids.iter().map(NodeId::to_string)).join(",");
+    match obstacle {
+        Obstacle::NotCompared(ids) => format!(
+            "broker(s) {} may have more records. Start those that still have the disk with this replica, and no others. Name those that \
+             have lost it for good in --lost-brokers",
+            list(ids)
+        ),
+        Obstacle::NoReplica => "no running broker has a replica".to_owned(),
+        Obstacle::Preferred(id) => format!(
+            "the controller prefers broker {id}, although it may lack records. Stop it NOW: it can become the leader at any moment. \
+             Then name it in --lost-brokers"
+        ),
+        Obstacle::Moving(ids) => format!(
+            "the partition is being reassigned, so the order of its replicas must stay. Stop broker(s) {}, which come before the best \
+             one, and name them in --lost-brokers",
+            list(ids)
+        ),
+        Obstacle::Undecided(expired, other) => format!(
+            "broker {expired} is further than broker {other}, but its records have expired or are in remote storage. Decide which one \
+             is right. Stop the other one, and name it in --lost-brokers"
+        ),
+    }
+}

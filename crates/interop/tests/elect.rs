@@ -1,0 +1,76 @@
+//! `quorate elect`: after the loss of the last replica in sync, the best of the others leads.
+
+use crate::damage::{brokers, create, numbers, version_or, write};
+use quorate_base::NodeId;
+use quorate_client::Admin;
+use quorate_interop::{
+    Cluster, DEADLINE, KafkaVersion, STOP_DEADLINE, TestResult, ToolOutput, ensure, run_quorate,
+    wait_for,
+};
+use quorate_protocol::messages::ElectLeadersRequest;
+
+fn elect(cluster: &Cluster, args: &[&str]) -> TestResult<ToolOutput> {
+    let address = cluster.brokers[&3].address();
+    run_quorate(&[&["elect", "--bootstrap-server", &address], args].concat())
+}
+
+/// In both topics, broker 2 comes before broker 3. In `behind` it lacks records. In `longer` it has more, but a later leader has replaced them.
+#[test]
+fn replica_with_the_latest_records_leads() -> TestResult<()> {
+    let mut cluster =
+        Cluster::builder("elect").brokers(3, version_or(KafkaVersion::V4_4_0)?).start()?;
+    create(&cluster, "behind", &[1, 2, 3], &[])?;
+    create(&cluster, "longer", &[2, 1, 3], &[])?;
+    create(&cluster, "empty", &[1, 2, 3], &[])?;
+    write(&cluster, "behind", 0..5, 10)?;
+    write(&cluster, "longer", 0..5, 10)?;
+    for id in [3, 1] {
+        cluster.broker(id).stop(STOP_DEADLINE)?;
+    }
+    write(&cluster, "longer", 100..120, 10)?;
+    cluster.broker(2).stop(STOP_DEADLINE)?;
+    for id in [1, 3] {
+        cluster.broker(id).start()?;
+    }
+    cluster.await_brokers()?;
+    let all =
+        ElectLeadersRequest { election_type: 1, topic_partitions: None, ..Default::default() };
+    Admin::connect(&cluster.brokers[&1].address())?.connection().call(all)?;
+    for topic in ["behind", "longer", "empty"] {
+        cluster.await_topic(1, topic, "has two in sync", DEADLINE, |it| it.isr_is(2))?;
+        write(&cluster, topic, 5..if topic == "empty" { 5 } else { 10 }, 10)?;
+    }
+    for id in [3, 1] {
+        cluster.broker(id).stop(STOP_DEADLINE)?;
+    }
+    // Broker 1 was the last one in sync, and stays away.
+    for id in [2, 3] {
+        cluster.broker(id).start()?;
+    }
+    cluster.await_brokers()?;
+
+    let line = ["--all-topic-partitions", "--execute"];
+    elect(&cluster, &line)?.ends_with(1, "broker(s) 1 may have more records")?;
+    let line = ["--lost-brokers", "1", line[0], line[1]];
+    elect(&cluster, &line[..3])?
+        .ends_with(0, "Nothing was changed")?
+        .says("broker 2 ends at offset 25")?
+        .says("longer-0: broker 3 is the best leader")?
+        .says("empty-0: broker 2 is the best leader")?;
+    ensure!(cluster.topic(3, "longer")?.partitions[0].leader.is_none(), "the preview has elected");
+    elect(&cluster, &line)?.ends_with(0, "3 partition(s) have a new leader")?;
+    for (topic, replicas) in [("behind", [1, 2, 3]), ("longer", [2, 1, 3])] {
+        cluster.await_topic(3, topic, "has its former order", DEADLINE, |it| {
+            it.isr_is(2) && it.partitions[0].replicas == replicas
+        })?;
+        ensure!(brokers(&cluster)?.leader(&(topic.into(), 0))?.broker == NodeId(3), "{topic}");
+        wait_for("both replicas have all records", DEADLINE, || {
+            let found = [numbers(&cluster, topic, 2)?, numbers(&cluster, topic, 3)?];
+            ensure!(found.iter().all(|it| it.iter().copied().eq(0..10)), "{topic}: {found:?}");
+            Ok(())
+        })?;
+    }
+    elect(&cluster, &line)?.ends_with(0, "3 partition(s) have a leader")?;
+    cluster.discard();
+    Ok(())
+}

@@ -1,0 +1,197 @@
+//! Which replica of a partition without a leader has the most records. Kafka's unclean election takes the first one that runs, and
+//! the others then delete what it lacks.
+
+use crate::old_format;
+use bytes::Bytes;
+use quorate_base::{NodeId, Offset};
+use quorate_protocol::batch::topic_batches;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+/// Where a replica ends. The greater one is the better leader (KIP-966): a former leader may be longer, but a later leader has replaced
+/// its last records.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct ReplicaEnd {
+    /// The leader epoch of its last record; `None` if it has no record. Records from before Kafka 0.11 have -1.
+    pub epoch: Option<i32>,
+    /// The offset after its last record.
+    pub offset: Offset,
+}
+
+impl ReplicaEnd {
+    /// The end of a replica from a fetch at its last offset. Fails if that has no intact batch.
+    pub fn from_last_batch(offset: Offset, records: Bytes) -> Result<ReplicaEnd, String> {
+        let epoch = match topic_batches(records.clone()).next() {
+            Some(Ok(batch)) => batch.header.partition_leader_epoch,
+            _ if old_format::message(&records).is_some() => -1,
+            Some(Err(why)) => return Err(format!("its last batch is damaged: {why}")),
+            None => return Err(format!("it returns no record before offset {offset}")),
+        };
+        Ok(ReplicaEnd { epoch: Some(epoch), offset })
+    }
+}
+
+impl fmt::Display for ReplicaEnd {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.epoch {
+            Some(epoch) => write!(f, "ends at offset {} in leader epoch {epoch}", self.offset),
+            None => write!(f, "has no records, and ends at offset {}", self.offset),
+        }
+    }
+}
+
+/// A partition without a leader.
+#[derive(Clone, Debug, Default)]
+pub struct Leaderless {
+    /// The brokers with a replica, in the order of the assignment.
+    pub replicas: Vec<NodeId>,
+    /// The replicas in sync.
+    pub isr: Vec<NodeId>,
+    /// The eligible leader replicas.
+    pub elr: Vec<NodeId>,
+    /// The last leader, if the controller has recorded it.
+    pub last_known_elr: Vec<NodeId>,
+    /// The brokers that run, except those whose replica is on a failed disk.
+    pub running: BTreeSet<NodeId>,
+    /// The replicas that could be read.
+    pub ends: BTreeMap<NodeId, ReplicaEnd>,
+    /// Whether a reassignment has not ended.
+    pub is_moving: bool,
+}
+
+/// How to make the best replica the leader.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Election {
+    /// The broker that will lead.
+    pub leader: NodeId,
+    /// The order that the replicas need during the election; `None` if the present one will do.
+    pub order: Option<Vec<NodeId>>,
+}
+
+/// Why a partition gets no election.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Obstacle {
+    /// These replicas may be better, and nobody has declared them lost.
+    NotCompared(Vec<NodeId>),
+    /// No replica could be read on a running broker.
+    NoReplica,
+    /// The controller prefers this broker to the best one, in any order of the replicas.
+    Preferred(NodeId),
+    /// These brokers come before the best one, and another order would change a running reassignment.
+    Moving(Vec<NodeId>),
+    /// The first broker has no records left, but ends after the second one, which has some. Their epochs cannot be compared.
+    Undecided(NodeId, NodeId),
+}
+
+impl Leaderless {
+    /// Chooses the leader. The replicas of the `lost` brokers count only if they could be read.
+    pub fn election(&self, lost: &[NodeId]) -> Result<Election, Obstacle> {
+        let end = |id: &NodeId| self.ends.get(id).filter(|_| self.running.contains(id));
+        let is_unknown = |id: &NodeId| end(id).is_none() && !lost.contains(id);
+        let unknown = Vec::from_iter(self.replicas.iter().copied().filter(is_unknown));
+        if !unknown.is_empty() {
+            return Err(Obstacle::NotCompared(unknown));
+        }
+        let mut order = self.replicas.clone();
+        order.sort_by_key(|id| Reverse(end(id)));
+        let first = order.first().and_then(|id| Some((*id, end(id)?)));
+        let (leader, best) = first.ok_or(Obstacle::NoReplica)?;
+        let is_later =
+            |id: &&NodeId| end(id).is_some_and(|it| it.epoch.is_none() && it.offset > best.offset);
+        if let Some(expired) = order.iter().find(is_later) {
+            return Err(Obstacle::Undecided(*expired, leader));
+        }
+        let is_worse = |id: &NodeId| end(id) != Some(best);
+        let running = || self.replicas.iter().copied().filter(|id| self.running.contains(id));
+        let mut preferred = running().filter(|id| self.preferred().contains(id));
+        if let Some(worse) = preferred.clone().find(is_worse) {
+            return Err(Obstacle::Preferred(worse));
+        }
+        if let Some(leader) = preferred.next() {
+            return Ok(Election { leader, order: None });
+        }
+        match Vec::from_iter(running().take_while(is_worse)) {
+            ahead if ahead.is_empty() => Ok(Election { leader, order: None }),
+            ahead if self.is_moving => Err(Obstacle::Moving(ahead)),
+            _ => Ok(Election { leader, order: Some(order) }),
+        }
+    }
+
+    /// The replicas that win any election if they run.
+    fn preferred(&self) -> &[NodeId] {
+        let lists = [&self.isr, &self.elr, &self.last_known_elr];
+        lists.into_iter().find(|it| !it.is_empty()).map_or(&[], Vec::as_slice)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Broker 1 was the last one in sync. The brokers from 2 on run, with these epochs and ends.
+    fn partition(ends: &[(Option<i32>, Offset)]) -> Leaderless {
+        let ends = ends.iter().map(|&(epoch, offset)| ReplicaEnd { epoch, offset });
+        let ends = BTreeMap::from_iter((2..).map(NodeId).zip(ends));
+        Leaderless {
+            replicas: NodeId::list(&[1, 2, 3]),
+            isr: vec![NodeId(1)],
+            running: ends.keys().copied().collect(),
+            ends,
+            ..Default::default()
+        }
+    }
+
+    fn elected(leader: i32, order: &[i32]) -> Result<Election, Obstacle> {
+        let order = (!order.is_empty()).then(|| NodeId::list(order));
+        Ok(Election { leader: NodeId(leader), order })
+    }
+
+    #[test]
+    fn later_epoch_counts_more_than_length() {
+        for (ends, expected) in [
+            ([(Some(1), 10), (Some(1), 11)], elected(3, &[3, 2, 1])),
+            ([(Some(1), 90), (Some(2), 11)], elected(3, &[3, 2, 1])),
+            ([(Some(2), 11), (Some(2), 11)], elected(2, &[])),
+            ([(None, 11), (Some(0), 11)], elected(3, &[3, 2, 1])),
+            ([(None, 11), (None, 12)], elected(3, &[3, 2, 1])),
+            ([(Some(4), 11), (None, 12)], Err(Obstacle::Undecided(NodeId(3), NodeId(2)))),
+        ] {
+            assert_eq!(partition(&ends).election(&[NodeId(1)]), expected, "{ends:?}");
+        }
+    }
+
+    #[test]
+    fn each_replica_is_read_or_declared_lost() {
+        let election = |ends: &[_], lost: &[i32]| partition(ends).election(&NodeId::list(lost));
+        let one = [(Some(1), 10)];
+        assert_eq!(election(&one, &[1]), Err(Obstacle::NotCompared(vec![NodeId(3)])));
+        assert_eq!(election(&one, &[1, 3]), elected(2, &[]));
+        assert_eq!(election(&[], &[1, 2, 3]), Err(Obstacle::NoReplica));
+        // A mistyped id gives up nothing that can be read.
+        assert_eq!(election(&[(Some(1), 10), (Some(1), 11)], &[1, 3]), elected(3, &[3, 2, 1]));
+    }
+
+    #[test]
+    fn new_order_must_not_elect_an_empty_broker() {
+        let mut it = partition(&[(Some(1), 10), (Some(1), 11)]);
+        it.running.insert(NodeId(1));
+        let refused = Err(Obstacle::Preferred(NodeId(1)));
+        assert_eq!(it.election(&[NodeId(1)]), refused);
+        it.ends.insert(NodeId(1), ReplicaEnd { epoch: None, offset: 0 });
+        assert_eq!(it.election(&[]), refused);
+        it.last_known_elr = std::mem::take(&mut it.isr);
+        assert_eq!(it.election(&[]), refused);
+        it.elr = vec![NodeId(3)];
+        assert_eq!(it.election(&[]), elected(3, &[]));
+    }
+
+    #[test]
+    fn running_reassignment_is_left_alone() {
+        let election =
+            |ends: &[_]| Leaderless { is_moving: true, ..partition(ends) }.election(&[NodeId(1)]);
+        let ends = [(Some(1), 10), (Some(1), 11)];
+        assert_eq!(election(&ends), Err(Obstacle::Moving(vec![NodeId(2)])));
+        assert_eq!(election(&[ends[1], ends[0]]), elected(2, &[]));
+    }
+}
