@@ -9,12 +9,12 @@ use quorate_ops::what_if::TopicPartition;
 use quorate_storage::{FileDisk, MetaProperties, PARTITION_METADATA};
 use serde_json::json;
 use std::cell::RefCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-/// The partitions that need an election, for `kafka-leader-election.sh`.
+/// The partitions that need an election, for `quorate elect`.
 const ELECTIONS: &str = "quorate.elections.json";
 /// The operator creates this file to allow one start.
 const ACCEPT_LOSS: &str = "quorate.accept-loss";
@@ -66,11 +66,15 @@ pub(super) struct DiskCheck {
 struct Wait {
     /// What each directory had at first. `None` if it could not be read yet.
     first: Vec<Option<Listing>>,
-    /// Whether the operator was told of a lost disk. An earlier consent may have been forgotten long ago.
-    has_reported: bool,
+    /// The partitions that the last report has offered to give up. `None` before the first one: an earlier consent may have been
+    /// forgotten long ago.
+    offered: Option<BTreeSet<TopicPartition>>,
     /// The partitions whose loss the operator has accepted. None has had a running replica since.
-    accepted: Option<BTreeSet<String>>,
+    accepted: Option<BTreeSet<TopicPartition>>,
 }
+
+/// Partitions that the broker lacks and that have no running replica, with the brokers of their other replicas.
+type Stranded = BTreeMap<TopicPartition, Vec<NodeId>>;
 
 impl DiskCheck {
     /// `dirs` are the broker's log directories, and `home` is that of the controller.
@@ -88,18 +92,17 @@ impl DiskCheck {
     }
 
     /// Takes the file with the operator's consent, and drops the partitions that have a running replica.
-    fn update_consent(&self, view: &ClusterView<'_>, wait: &mut Wait) {
-        let lost =
-            || without_running_replica(view, self.broker).into_iter().map(|it| it.to_string());
-        if fs::remove_file(self.home.join(ACCEPT_LOSS)).is_err() {
-            wait.accepted =
-                wait.accepted.take().map(|old| lost().filter(|it| old.contains(it)).collect());
-        } else if wait.has_reported {
-            wait.accepted = Some(lost().collect());
-        } else {
-            tracing::warn!(
-                "deleted {ACCEPT_LOSS}. It counts only after this process has reported a lost disk"
-            );
+    fn update_consent(&self, stranded: &Stranded, wait: &mut Wait) {
+        if fs::remove_file(self.home.join(ACCEPT_LOSS)).is_ok() {
+            match &wait.offered {
+                Some(offered) => wait.accepted.get_or_insert_default().extend(offered.clone()),
+                None => tracing::warn!(
+                    "deleted {ACCEPT_LOSS}. It counts only after this process has reported a lost disk"
+                ),
+            }
+        }
+        if let Some(accepted) = &mut wait.accepted {
+            accepted.retain(|it| stranded.contains_key(it));
         }
     }
 
@@ -107,27 +110,32 @@ impl DiskCheck {
     pub fn prepare_start(&self, view: &ClusterView<'_>, is_settled: bool) -> Result<(), String> {
         self.watch();
         let wait = &mut *self.wait.borrow_mut();
-        self.update_consent(view, wait);
-        // The list of an earlier check, if there is one.
-        let _ = fs::remove_file(self.home.join(ELECTIONS));
-        let now = Vec::from_iter(self.dirs.iter().map(|it| Listing::read(it, None)));
+        let (first, now) = (
+            wait.first.clone(),
+            Vec::from_iter(self.dirs.iter().map(|it| Listing::read(it, None))),
+        );
         let lacks = |partition: &TopicPartition, directory| {
             // Kafka creates no replica again while a directory has failed.
             let is_missing =
                 |it: &Option<Listing>| it.as_ref().is_some_and(|it| it.lacks(partition, directory));
-            wait.first.iter().all(is_missing) || now.iter().all(is_missing)
+            first.iter().all(is_missing) || now.iter().all(is_missing)
         };
-        let matters = |it: &TopicPartition| {
-            wait.accepted.as_ref().is_none_or(|all| !all.contains(&it.to_string()))
-        };
+        let mut stranded = without_running_replica(view, self.broker, lacks);
+        self.update_consent(&stranded, wait);
+        // The list of an earlier check, if there is one.
+        let _ = fs::remove_file(self.home.join(ELECTIONS));
+        let matters =
+            |it: &TopicPartition| wait.accepted.as_ref().is_none_or(|all| !all.contains(it));
         let is_lost = |it: &TopicPartition, directory| lacks(it, directory) && matters(it);
-        let why = match hold(view, self.broker, is_settled, is_lost) {
-            Some(hold) => Some(advise(hold, &self.home, wait.accepted.is_some())),
+        let hold = hold(view, self.broker, is_settled, is_lost);
+        stranded.retain(|it, others| matters(it) && hold.is_some() != others.is_empty());
+        let why = match hold {
+            Some(hold) => Some(self.advise(hold, &stranded, wait.accepted.is_some())),
             None => lost_only_replica(view.image(), self.broker, is_lost)
                 .map(|it| advise_consent(&it, &self.home)),
         };
         if let Some(why) = why {
-            wait.has_reported = true;
+            wait.offered = Some(stranded.into_keys().collect());
             return Err(why);
         }
         if wait.accepted.is_some() {
@@ -150,33 +158,71 @@ impl DiskCheck {
         *wait = Wait::default();
         Ok(())
     }
-}
 
-fn advise(hold: Hold, home: &Path, has_consent: bool) -> String {
-    let elections = home.join(ELECTIONS);
-    let next = match hold {
-        Hold::UntilFenced => {
-            "wait a few seconds, until the quorum has fenced all brokers that are down".to_owned()
+    fn advise(&self, hold: Hold, stranded: &Stranded, has_consent: bool) -> String {
+        let next = match hold {
+            Hold::UntilFenced => {
+                "wait a few seconds, until the quorum has fenced all brokers that are down"
+                    .to_owned()
+            }
+            Hold::UntilReturn(others, partitions) => format!(
+                "start broker {}, which may have all records of {}. If it waits for this one, see the guide. Only if that copy is lost too, keep that broker stopped, and {}",
+                Vec::from_iter(others.iter().map(NodeId::to_string)).join(" or "),
+                partitions[0],
+                self.advise_election(&partitions)
+            ),
+            Hold::UntilElection(partitions) => self.advise_election(&partitions),
+        };
+        let offer = self.offer_consent(stranded);
+        if has_consent {
+            return format!(
+                "{ACCEPT_LOSS} does not count for partitions that have had a running replica since the message that offered it. For those, {next}{offer}"
+            );
         }
-        Hold::UntilReturn(others, partitions) => format!(
-            "start broker {}, which may have all records of {}. If it waits for this one, see the guide. Only if that copy is lost too, keep that broker stopped, and {}",
-            Vec::from_iter(others.iter().map(NodeId::to_string)).join(" or "),
-            partitions[0],
-            advise_election(&partitions, &elections)
-        ),
-        Hold::UntilElection(partitions) => advise_election(&partitions, &elections),
-    };
-    if has_consent {
-        return format!(
-            "{ACCEPT_LOSS} does not count for partitions that have had a running replica since it was created. For those, {next}"
-        );
+        format!(
+            "log.dirs lacks a disk with partitions that this broker could come to lead. The other replicas would then delete their records. \
+             Stop this node, put that disk back, and start it again. If the disk is lost for good, {next}{offer}. See \"A broker has a new \
+             disk\" in docs/guide/combined.md"
+        )
     }
-    format!(
-        "log.dirs lacks a disk with partitions that this broker could come to lead. The other replicas would then delete their records. \
-         Stop this node, put that disk back, and start it again. If the disk is lost for good, {next}. Only if all their other replicas \
-         are lost too: touch {}. See \"A broker has a new disk\" in docs/guide/combined.md",
-        home.join(ACCEPT_LOSS).display()
-    )
+
+    /// Names each broker whose records a consent would erase. Empty if a consent would not help.
+    fn offer_consent(&self, stranded: &Stranded) -> String {
+        let mut examples = BTreeMap::new();
+        for (partition, id) in
+            stranded.iter().flat_map(|(it, ids)| ids.iter().map(move |id| (it, id)))
+        {
+            examples.entry(id).or_insert_with(|| format!("{partition} on broker {id}"));
+        }
+        if examples.is_empty() {
+            return String::new();
+        }
+        format!(
+            ". {} partition(s) have no running replica. Only if ALL their folders are gone, such as {}: touch {}. That erases any that are left",
+            stranded.len(),
+            Vec::from_iter(examples.into_values()).join(" and "),
+            self.home.join(ACCEPT_LOSS).display()
+        )
+    }
+
+    fn advise_election(&self, partitions: &[TopicPartition]) -> String {
+        let file = self.home.join(ELECTIONS);
+        let entry = |it: &TopicPartition| json!({"topic": it.topic, "partition": it.partition});
+        let list = json!({"partitions": Vec::from_iter(partitions.iter().map(entry))});
+        match fs::write(&file, list.to_string()) {
+            Ok(()) => format!(
+                "elect other replicas for these {} partition(s) only: quorate elect --bootstrap-server HOST:PORT --lost-brokers {} \
+                 --path-to-json-file {}",
+                partitions.len(),
+                self.broker,
+                file.display()
+            ),
+            Err(why) => format!(
+                "other replicas must be elected, but their list cannot be written to {}: {why}",
+                file.display()
+            ),
+        }
+    }
 }
 
 fn advise_consent(partition: &TopicPartition, home: &Path) -> String {
@@ -185,24 +231,6 @@ fn advise_consent(partition: &TopicPartition, home: &Path) -> String {
          Stop this node, put that disk back, and start it again. If the disk is lost for good: touch {}",
         home.join(ACCEPT_LOSS).display()
     )
-}
-
-fn advise_election(partitions: &[TopicPartition], file: &Path) -> String {
-    let entry = |it: &TopicPartition| json!({"topic": it.topic, "partition": it.partition});
-    let list = json!({"partitions": Vec::from_iter(partitions.iter().map(entry))});
-    match fs::write(file, list.to_string()) {
-        Ok(()) => format!(
-            "elect other replicas for these {} partition(s) only. An election takes the first running replica, and the longer ones delete \
-             their records. So FIRST compare their sizes with kafka-log-dirs.sh, and stop the brokers with shorter ones. Then: \
-             kafka-leader-election.sh --bootstrap-server HOST:PORT --election-type unclean --path-to-json-file {}",
-            partitions.len(),
-            file.display()
-        ),
-        Err(why) => format!(
-            "other replicas must be elected, but their list cannot be written to {}: {why}",
-            file.display()
-        ),
-    }
 }
 
 #[cfg(test)]
@@ -315,7 +343,7 @@ mod tests {
                 )
                 .unwrap();
             let why = node.start().unwrap_err();
-            assert!(why.contains(advice) && why.contains("FIRST compare"), "{why}");
+            assert!(why.contains(advice) && why.contains("quorate elect"), "{why}");
         }
         // It may have returned with an empty disk, so no consent lets it take over.
         fs::write(node.path(ACCEPT_LOSS), "").unwrap();
@@ -385,14 +413,26 @@ mod tests {
         let mut node = Node::new();
         let other =
             |fenced| RegisterBrokerRecord { broker_id: 2, fenced, ..Default::default() }.into();
-        node.image.apply(&other(false)).unwrap();
         assert!(node.start().is_err());
+        node.image.apply(&other(false)).unwrap();
         fs::write(node.path(ACCEPT_LOSS), "").unwrap();
         assert!(node.start().is_err());
         node.image.apply(&other(true)).unwrap();
         assert!(node.start().is_err());
         fs::write(node.path(ACCEPT_LOSS), "").unwrap();
         assert!(node.start().is_ok());
+    }
+
+    #[test]
+    fn consent_covers_only_what_the_message_has_named() {
+        let mut node = Node::new();
+        let other =
+            |fenced| RegisterBrokerRecord { broker_id: 2, fenced, ..Default::default() }.into();
+        node.image.apply(&other(false)).unwrap();
+        assert!(node.start().is_err_and(|it| !it.contains("touch")));
+        node.image.apply(&other(true)).unwrap();
+        fs::write(node.path(ACCEPT_LOSS), "").unwrap();
+        assert!(node.start().is_err_and(|it| it.contains("such as a-1 on broker 2: touch")));
     }
 
     #[test]
