@@ -133,7 +133,6 @@ impl Healer {
         }
         // Most plans also empty a dead broker. So they wait while the repair of that broker is off, or not due.
         let dead_delay = healing.delays.get(&Kind::DeadBroker).copied();
-        let is_dead = |it: &KnownFinding| it.finding.problem.kind() == Kind::DeadBroker;
         let is_spared = |it: &KnownFinding| {
             is_dead(it) && dead_delay.is_none_or(|delay| it.since + delay > now)
         };
@@ -212,12 +211,14 @@ impl Healer {
 
     fn publish(&self, now: Time) {
         let wall_ms = wall_ms();
+        // The list is not updated while an operation runs.
+        let is_any_down = self.watch.known().iter().any(is_dead);
         let detected = self.watch.known().iter().map(|it| {
             let kind = it.finding.problem.kind();
             let age = i64::try_from(now.since(it.since).as_millis()).unwrap_or(i64::MAX);
             let repair = self.tasks.iter().find(|(of, _, at)| *of == kind && it.since <= *at);
             let mut finding = it.finding.clone();
-            if self.held_back.contains(&kind) {
+            if is_any_down && self.held_back.contains(&kind) {
                 finding.details +=
                     "; its repair waits, because it would also empty a broker that is down";
             }
@@ -229,6 +230,10 @@ impl Healer {
         });
         self.detections.send_replace(detected.collect());
     }
+}
+
+fn is_dead(known: &KnownFinding) -> bool {
+    known.finding.problem.kind() == Kind::DeadBroker
 }
 
 fn find(observation: &Observation, state: &ExecutorState, rules: &Rules) -> Vec<Finding> {

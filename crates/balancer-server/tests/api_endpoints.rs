@@ -330,6 +330,19 @@ async fn ongoing_execution_is_stopped_on_request() {
 }
 
 #[tokio::test]
+async fn slow_plan_does_not_delay_a_stop() {
+    let mut settings = settings();
+    settings.wait_max = Duration::from_secs(4);
+    let fixture = Fixture::start(settings).await;
+    fixture.operations.change(|world| world.previews_hang = true);
+    for text in ["rebalance?verbose=true", "add_broker?brokerid=3&stop_ongoing_execution=true"] {
+        let request = line(&format!("POST {text}&json=true&dryrun=false"));
+        let response = tokio::time::timeout(Duration::from_secs(30), fixture.client.send(&request));
+        assert_eq!(response.await.expect("in time").expect("a response").status, 200);
+    }
+}
+
+#[tokio::test]
 async fn polls_survive_operations_that_cannot_respond() {
     let mut settings = settings();
     settings.wait_max = Duration::from_millis(300);

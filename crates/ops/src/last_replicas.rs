@@ -192,11 +192,20 @@ pub fn should_give_up_eligibility(
     !gone.is_empty() && kept.iter().all(|(_, it)| it.leader().is_some())
 }
 
-/// The partitions of a stopped broker for which a forced election would find no leader. The broker may not be fenced yet.
-pub fn without_running_replica(view: &ClusterView<'_>, broker: NodeId) -> Vec<TopicPartition> {
+/// The partitions that a stopped broker lacks, and for which a forced election would find no leader. Each comes with the brokers of its
+/// other replicas. The broker may not be fenced yet. See [`hold`] for `lacks`.
+pub fn without_running_replica(
+    view: &ClusterView<'_>,
+    broker: NodeId,
+    lacks: impl Fn(&TopicPartition, Uuid) -> bool,
+) -> BTreeMap<TopicPartition, Vec<NodeId>> {
     let runs =
         |it: &Partition| it.replicas().iter().any(|id| *id != broker && view.may_lead(it, *id));
-    replicas(view.image(), broker).filter(|(_, it)| !runs(it)).map(|(name, _)| name).collect()
+    let others =
+        |it: &Partition| it.replicas().iter().copied().filter(|id| *id != broker).collect();
+    let lost = replicas(view.image(), broker)
+        .filter(|(name, it)| directory(it, broker).is_some_and(|it| lacks(name, it)));
+    lost.filter(|(_, it)| !runs(it)).map(|(name, it)| (name, others(it))).collect()
 }
 
 fn find<'a>(image: &'a Image, name: &TopicPartition) -> Option<&'a Partition> {

@@ -23,7 +23,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::spawn_blocking;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout, timeout_at};
 
 /// How long to wait for an unknown task before the client gets an error.
 const MISSING_TASK_PATIENCE: Duration = Duration::from_secs(3);
@@ -248,7 +248,7 @@ impl Api {
         let deadline = Instant::now() + self.settings.wait_max;
         let give_up = deadline.min(Instant::now() + MISSING_TASK_PATIENCE);
         loop {
-            let turn = timeout(self.settings.wait_max, permits.clone().acquire_owned()).await;
+            let turn = timeout_at(deadline, permits.clone().acquire_owned()).await;
             let turn = turn
                 .map_err(|_| poll_again("Too many clients read the tasks."))?
                 .map_err(|_| stopped())?;

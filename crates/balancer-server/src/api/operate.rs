@@ -17,7 +17,7 @@ use quorate_operations::{
 use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::spawn_blocking;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 
 /// The pause between two attempts of `stop_ongoing_execution`.
 const STOP_INTERVAL: Duration = Duration::from_millis(200);
@@ -171,8 +171,8 @@ impl Api {
         let ClientRequest::Run(call) = request else { return Ok(()) };
         // The planner checks the ids first, so the rest of the plan is not worth a long wait.
         let soon = Instant::now() + deadline.saturating_duration_since(Instant::now()) / 4;
-        match self.channel.ask_until(ClientRequest::Preview(call.clone()), soon).await {
-            Err(unknown @ Refused::UnknownBrokers(_)) => Err(unknown.into()),
+        match timeout_at(soon, self.channel.ask(ClientRequest::Preview(call.clone()))).await {
+            Ok(Err(unknown @ Refused::UnknownBrokers(_))) => Err(unknown.into()),
             _ => Ok(()),
         }
     }

@@ -31,6 +31,8 @@ pub struct World {
     pub refusal: Option<Refused>,
     /// While this is true, plans are not completed.
     pub plans_take_long: bool,
+    /// If set, previews get no response, as in a large cluster.
+    pub previews_hang: bool,
     /// While this is true, requests get no response.
     pub is_frozen: bool,
     /// Number of received requests.
@@ -50,6 +52,7 @@ impl Operations {
         let world = Arc::new(Mutex::new(World { brokers, ..World::default() }));
         let served = world.clone();
         tokio::spawn(async move {
+            let mut hanging = Vec::new();
             while let Some(PendingRequest { request, respond }) = pending.recv().await {
                 served.lock().expect("no panic").received += 1;
                 while served.lock().expect("no panic").is_frozen && !respond.is_closed() {
@@ -59,6 +62,10 @@ impl Operations {
                 let mut world = served.lock().expect("no panic");
                 if respond.is_closed() {
                     world.withdrawn += 1;
+                    continue;
+                }
+                if world.previews_hang && matches!(request, ClientRequest::Preview(_)) {
+                    hanging.push(respond);
                     continue;
                 }
                 let response = world.respond(request);
