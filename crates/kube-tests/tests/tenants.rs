@@ -93,7 +93,9 @@ fn only_a_topic_changes_its_replicas(test: &LoneOperator) -> TestResult<()> {
         test.objects.apply(Kind::KafkaRebalance, rebalance)?;
         test.await_condition(Kind::KafkaRebalance, name, answer)?;
     }
-    Ok(())
+    let pause = json!({ "annotations": { "strimzi.io/pause-reconciliation": "true" } });
+    test.objects.merge(Kind::KafkaTopic, "own", json!({ "metadata": pause }))?;
+    test.await_condition(Kind::KafkaRebalance, "own-replicas", "ReconciliationPaused")
 }
 
 /// The operator makes such a Secret for a `KafkaUser` with the name of a node that comes later.

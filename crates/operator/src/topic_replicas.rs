@@ -3,7 +3,7 @@
 
 use crate::apply::{find, only, text};
 use crate::conditions::rebalance_status;
-use crate::objects::{CLUSTER, Kind, annotation, uid};
+use crate::objects::{CLUSTER, Kind, PAUSE, annotation, is_set, uid};
 use crate::observe::Place;
 use kube::api::{DynamicObject, PostParams};
 use kube::{Resource, ResourceExt};
@@ -29,11 +29,12 @@ fn name_for(topic: &DynamicObject) -> String {
 }
 
 /// Refuses a change that its `KafkaTopic` does not want. Whoever may write a rebalance can write the annotation, and the balancer
-/// reads the topic as a regular expression.
+/// reads the topic as a regular expression. A pause of the `KafkaTopic` also pauses its change.
 pub async fn check(place: &Place, rebalance: &mut KafkaRebalance) -> Result<(), String> {
     let Some((topic, replicas)) = &rebalance.spec.topic_replicas else { return Ok(()) };
     let api = Kind::KafkaTopic.api(&place.client, &place.namespace);
     let owner = find(&api, rebalance.name.strip_suffix(SUFFIX).unwrap_or_default()).await?;
+    rebalance.is_paused |= owner.as_ref().is_some_and(|it| is_set(it, PAUSE));
     let is_wanted = owner.is_some_and(|it| {
         it.labels().get(CLUSTER) == Some(&place.cluster)
             && it.data["status"]["topicName"] == *topic

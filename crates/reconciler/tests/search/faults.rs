@@ -126,11 +126,22 @@ pub fn check_decision(seen: &Observed, queue: &Queue) -> Result<(), Fault> {
         let has_replicas =
             emptied.iter().any(|id| seen.broker(*id).is_some_and(|it| it.replicas > 0));
         let has_leaving_broker = queue.removal.as_ref().is_some_and(|it| !it.brokers.is_empty());
+        // No drain can end while a topic needs the leaving brokers.
+        let is_change =
+            seen.rebalances.get(&entry.uid).is_some_and(|it| it.spec.topic_replicas.is_some());
+        let is_needed = is_change
+            && seen.metadata.as_ref().is_some_and(|it| {
+                let leaving = queue.removal.as_ref().map_or(0, |it| it.brokers.len());
+                it.widest_topic
+                    .as_ref()
+                    .is_some_and(|(_, width)| width + leaving > it.brokers.len())
+            });
         match (before, &entry.phase) {
             (Phase::Ended(_), _) => return Err(Fault::EndChanged),
             (_, Phase::Running(None))
                 if emptied.is_empty()
                     && has_leaving_broker
+                    && !is_needed
                     && entry.emptied_disks().next().is_none() =>
             {
                 return Err(Fault::FillsLeavingBroker);

@@ -226,6 +226,31 @@ fn row_30_change_of_replicas_waits_in_the_queue() {
     assert_eq!(world.executing(), "topic_configuration?topic=t&replication_factor=2");
 }
 
+#[test]
+fn change_of_replicas_that_was_taken_back_does_not_begin() {
+    let mut world = started(&[]);
+    world.metadata().reassigning = vec!["t-3".to_owned()];
+    let spec =
+        RebalanceSpec { topic_replicas: Some(("t".to_owned(), 1)), ..RebalanceSpec::default() };
+    world.when(|it| it.truth.rebalances.extend([("t".to_owned(), rebalance("t", spec, true))]));
+    world.truth.rebalances.get_mut("t").unwrap().spec.unreadable = Some("unwanted".to_owned());
+    world.when(|it| it.metadata().reassigning.clear());
+    assert_eq!(world.executing(), "nothing");
+}
+
+#[test]
+fn scale_down_lets_a_topic_get_fewer_replicas() {
+    for (widest, wanted, runs) in [(3, 2, true), (3, 3, false), (2, 2, false)] {
+        let mut world = started(&[]);
+        world.metadata().widest_topic = Some(("t".to_owned(), widest));
+        world.after(ScaleDown);
+        let topic_replicas = Some(("t".to_owned(), wanted));
+        let spec = RebalanceSpec { topic_replicas, ..RebalanceSpec::default() };
+        world.when(|it| it.truth.rebalances.extend([("t".to_owned(), rebalance("t", spec, true))]));
+        assert_eq!(world.state("t") == MOVING, runs, "{widest} {wanted}");
+    }
+}
+
 /// Somebody has sent such a change to the balancer.
 #[test]
 fn row_30_rebalance_waits_for_change_of_replicas() {
