@@ -205,6 +205,11 @@ impl Supervisor {
         self.telemetry.incidents.report(Incident::BrokerRejected, message);
     }
 
+    /// Advice from an earlier reason to wait may do harm now.
+    fn withdraw(&self, why: &str) {
+        self.telemetry.incidents.withdraw(Incident::BrokerRejected, &not_started(why));
+    }
+
     fn is(&self, order: Order) -> bool {
         *self.order.borrow() == order
     }
@@ -234,9 +239,10 @@ impl Supervisor {
                 Err(_) if !self.is(Order::Run) => {}
                 Err(why) if why == reported.0 && reported.1.elapsed() < REPORT_AGAIN => {}
                 Err(why) => {
+                    self.withdraw(&reported.0);
                     // Every start begins without a leader.
                     if why != NO_LEADER || why == reported.0 {
-                        self.report(&format!("the broker is not started yet: {why}"));
+                        self.report(&not_started(&why));
                     } else {
                         tracing::info!("the broker is started once the quorum has a leader");
                     }
@@ -245,6 +251,7 @@ impl Supervisor {
             }
             broker.is_some()
         });
+        self.withdraw(&reported.0);
         let (id, file) = (broker.as_ref()?.id(), self.files.properties.display());
         tracing::info!("started the broker as process {id}, with the settings in {file}");
         broker
@@ -351,6 +358,10 @@ impl Supervisor {
             );
         }
     }
+}
+
+fn not_started(why: &str) -> String {
+    format!("the broker is not started yet: {why}")
 }
 
 const NO_LEADER: &str =

@@ -96,6 +96,17 @@ impl Incidents {
         });
     }
 
+    /// One message needs no attention any more. Others of its kind still may.
+    pub fn withdraw(&self, kind: Incident, message: &str) {
+        let message = cleaned(message);
+        self.all.send_modify(|all| {
+            let same = all
+                .get_mut(&kind)
+                .and_then(|it| it.newest.iter_mut().find(|it| it.message == message));
+            same.into_iter().for_each(|it| it.until = Time::ZERO);
+        });
+    }
+
     /// The situation is known to be over.
     pub fn end(&self, kind: Incident) {
         if self.all.borrow().get(&kind).is_some_and(|it| !it.newest.is_empty()) {
