@@ -4,7 +4,7 @@ use crate::api::ApiSettings;
 use crate::capacity::Capacities;
 use crate::comparisons::ComparisonSettings;
 use crate::pattern::whole_name;
-use crate::settings_reader::Reader;
+use crate::settings_reader::{Reader, unknown_goals};
 use crate::strimzi;
 use quorate_balancer::detect::{Healing, Kind, Rules};
 use quorate_balancer::{LeaderInRule, Settings as PlanSettings};
@@ -154,9 +154,10 @@ impl Settings {
         let mut unusable = Vec::new();
         let read = &mut Reader { get: &get, problems: &mut unusable };
         let settings = Settings::with_values(bootstrap, client, read);
+        let ignored = [properties.ignored(), unknown_goals(read.get)].concat();
         problems.extend(unusable.into_iter().map(|it| describe(it, &properties)));
         if problems.is_empty() {
-            return Ok(Settings { capacities, ignored: properties.ignored(), ..settings });
+            return Ok(Settings { capacities, ignored, ..settings });
         }
         Err(problems.join("\n"))
     }
@@ -529,6 +530,12 @@ mod tests {
         let in_quorum =
             parsed(&format!("process.roles=controller\nquorate.balancer.enable=true\n{text}"));
         assert_eq!(in_quorum.unwrap().ignored, ["quorate.balancer.dead.brokers.ms"]);
+    }
+
+    #[test]
+    fn unknown_goals_are_named() {
+        let settings = parsed("hard.goals=com.linkedin.RackAwareGoal, x.RakAwareGoal,\n").unwrap();
+        assert_eq!(settings.ignored, ["RakAwareGoal in hard.goals"]);
     }
 
     #[test]

@@ -34,7 +34,21 @@ impl Reader<'_> {
     /// A list of Cruise Control's classes of goals. Goals that the balancer does not have are ignored.
     pub fn goals(&mut self, key: &str) -> Option<Vec<Goal>> {
         let classes: String = self.optional(key)?;
-        let names = classes.split(',').filter_map(|it| it.trim().rsplit('.').next());
-        Some(names.filter_map(Goal::named).collect())
+        Some(class_names(&classes).filter_map(Goal::named).collect())
     }
+}
+
+/// The goals in the file that the balancer does not have, each with its setting. One may be a typing error.
+pub(crate) fn unknown_goals(get: Lookup<'_>) -> Vec<String> {
+    let of_setting = |key| {
+        let classes = get(key).unwrap_or_default();
+        let unknown =
+            class_names(&classes).filter(|it| !it.is_empty() && Goal::named(it).is_none());
+        Vec::from_iter(unknown.map(|name| format!("{name} in {key}")))
+    };
+    ["hard.goals", "anomaly.detection.goals"].into_iter().flat_map(of_setting).collect()
+}
+
+fn class_names(list: &str) -> impl Iterator<Item = &str> {
+    list.split(',').filter_map(|it| it.trim().rsplit('.').next())
 }
