@@ -49,7 +49,7 @@ const LAYERS: &[(&str, &[&str])] = &[
 ];
 
 /// Further dependencies of tests. Those of `raft` compare the rules for stopping a voter with real elections.
-const TESTS_MAY_USE: &[(&str, &str)] = &[("raft", "ops")];
+const TESTS_MAY_USE: &[(&str, &str)] = &[("raft", "ops"), ("server", "verify")];
 
 /// Crates that make decisions. They must not use clocks, files, sockets, threads, async code, or maps without a fixed
 /// order.

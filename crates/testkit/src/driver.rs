@@ -249,7 +249,7 @@ impl Driver {
     ) -> RequestId {
         let token = self.next_token;
         self.next_token += 1;
-        context.principal = self.principal.clone();
+        (context.principal, context.received_at) = (self.principal.clone(), self.now.time);
         let request = ControllerRequest::try_from(request.into()).expect("controllers serve it");
         self.step(Event::Request { token, context, request });
         token

@@ -54,6 +54,8 @@ pub struct Leaderless {
     pub last_known_elr: Vec<NodeId>,
     /// The brokers that run, except those whose replica is on a failed disk.
     pub running: BTreeSet<NodeId>,
+    /// The replicas that the controller does not elect now. A broker with a new disk first has to report where they are.
+    pub offline: Vec<NodeId>,
     /// The replicas that could be read.
     pub ends: BTreeMap<NodeId, ReplicaEnd>,
     /// Whether a reassignment has not ended.
@@ -78,6 +80,8 @@ pub enum Obstacle {
     NoReplica,
     /// The controller prefers this broker to the best one, in any order of the replicas.
     Preferred(NodeId),
+    /// The best replica is offline, so another one would win.
+    Offline(NodeId),
     /// These brokers come before the best one, and another order would change a running reassignment.
     Moving(Vec<NodeId>),
     /// The first broker has no records left, but ends after the second one, which has some. Their epochs cannot be compared.
@@ -94,7 +98,7 @@ impl Leaderless {
             return Err(Obstacle::NotCompared(unknown));
         }
         let mut order = self.replicas.clone();
-        order.sort_by_key(|id| Reverse(end(id)));
+        order.sort_by_key(|id| (Reverse(end(id)), self.offline.contains(id)));
         let first = order.first().and_then(|id| Some((*id, end(id)?)));
         let (leader, best) = first.ok_or(Obstacle::NoReplica)?;
         let is_later =
@@ -108,10 +112,13 @@ impl Leaderless {
         if let Some(worse) = preferred.clone().find(is_worse) {
             return Err(Obstacle::Preferred(worse));
         }
-        if let Some(leader) = preferred.next() {
+        if let Some(leader) = preferred.find(|id| !self.offline.contains(id)) {
             return Ok(Election { leader, order: None });
         }
-        match Vec::from_iter(running().take_while(is_worse)) {
+        if self.offline.contains(&leader) {
+            return Err(Obstacle::Offline(leader));
+        }
+        match Vec::from_iter(running().take_while(|id| *id != leader)) {
             ahead if ahead.is_empty() => Ok(Election { leader, order: None }),
             ahead if self.is_moving => Err(Obstacle::Moving(ahead)),
             _ => Ok(Election { leader, order: Some(order) }),
@@ -184,6 +191,15 @@ mod tests {
         assert_eq!(it.election(&[]), refused);
         it.elr = vec![NodeId(3)];
         assert_eq!(it.election(&[]), elected(3, &[]));
+    }
+
+    #[test]
+    fn offline_replica_is_not_passed_over() {
+        let election = |ends: &[_]| {
+            Leaderless { offline: vec![NodeId(2)], ..partition(ends) }.election(&[NodeId(1)])
+        };
+        assert_eq!(election(&[(Some(1), 11), (Some(1), 10)]), Err(Obstacle::Offline(NodeId(2))));
+        assert_eq!(election(&[(Some(1), 11), (Some(1), 11)]), elected(3, &[3, 2, 1]));
     }
 
     #[test]

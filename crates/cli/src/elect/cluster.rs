@@ -91,6 +91,7 @@ impl Cluster {
             elr: NodeId::list(now.eligible_leader_replicas.as_deref().unwrap_or_default()),
             last_known_elr: NodeId::list(now.last_known_elr.as_deref().unwrap_or_default()),
             running: brokers.iter().map(|it| NodeId(it.node_id)).filter(works).collect(),
+            offline: NodeId::list(&now.offline_replicas),
             ends,
             is_moving,
         };

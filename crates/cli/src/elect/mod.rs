@@ -153,6 +153,9 @@ fn advice(obstacle: &Obstacle) -> String {
             "the controller prefers broker {id}, although it may lack records. Stop it NOW: it can become the leader at any moment. \
              Then name it in --lost-brokers"
         ),
+        Obstacle::Offline(id) => format!(
+            "broker {id} has the best replica, but has not told the controller on which disk. Try again in a moment"
+        ),
         Obstacle::Moving(ids) => format!(
             "the partition is being reassigned, so the order of its replicas must stay. Stop broker(s) {}, which come before the best \
              one, and name them in --lost-brokers",

@@ -351,7 +351,7 @@ fn broker_without_its_last_replica_waits_for_the_operator() {
     assert_eq!(node.read("starts"), "");
     let names_wait = || quorate(&["status", "-b", &node.address]).out.contains("not started yet");
     assert!(names_wait());
-    node.shell("touch data-controller/quorate.accept-loss");
+    node.shell("cd data-controller; cp quorate.lost-partitions quorate.accept-loss");
     node.await_broker(0);
     node.await_text("log", "started the broker as process");
     assert!(!names_wait());

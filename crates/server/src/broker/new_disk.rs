@@ -16,7 +16,10 @@ use std::{fs, io};
 
 /// The partitions that need an election, for `quorate elect`.
 const ELECTIONS: &str = "quorate.elections.json";
-/// The operator creates this file to allow one start.
+/// The partitions that the broker lacks and that have no running replica, one on each line.
+const LOST_PARTITIONS: &str = "quorate.lost-partitions";
+/// The operator creates this file to allow one start without the partitions that begin its lines. If it is empty, it means those that had
+/// only one replica.
 const ACCEPT_LOSS: &str = "quorate.accept-loss";
 /// Without this file in each of its directories, a broker registers as after a crash.
 const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
@@ -66,9 +69,8 @@ pub(super) struct DiskCheck {
 struct Wait {
     /// What each directory had at first. `None` if it could not be read yet.
     first: Vec<Option<Listing>>,
-    /// The partitions that the last report has offered to give up. `None` before the first one: an earlier consent may have been
-    /// forgotten long ago.
-    offered: Option<BTreeSet<TopicPartition>>,
+    /// Whether the operator was told of a lost disk. An earlier consent may have been forgotten long ago.
+    has_reported: bool,
     /// The partitions whose loss the operator has accepted. None has had a running replica since.
     accepted: Option<BTreeSet<TopicPartition>>,
 }
@@ -93,13 +95,23 @@ impl DiskCheck {
 
     /// Takes the file with the operator's consent, and drops the partitions that have a running replica.
     fn update_consent(&self, stranded: &Stranded, wait: &mut Wait) {
-        if fs::remove_file(self.home.join(ACCEPT_LOSS)).is_ok() {
-            match &wait.offered {
-                Some(offered) => wait.accepted.get_or_insert_default().extend(offered.clone()),
-                None => tracing::warn!(
-                    "deleted {ACCEPT_LOSS}. It counts only after this process has reported a lost disk"
-                ),
+        let file = self.home.join(ACCEPT_LOSS);
+        match fs::read(&file).and_then(|bytes| fs::remove_file(&file).map(|()| bytes)) {
+            Ok(bytes) if wait.has_reported => {
+                let text = String::from_utf8_lossy(&bytes);
+                let names =
+                    BTreeSet::from_iter(text.lines().filter_map(|it| it.split_whitespace().next()));
+                let is_named = |(it, others): &(&TopicPartition, &Vec<NodeId>)| {
+                    names.contains(it.to_string().as_str()) || names.is_empty() && others.is_empty()
+                };
+                let named = stranded.iter().filter(is_named).map(|(it, _)| it.clone());
+                wait.accepted.get_or_insert_default().extend(named);
             }
+            Ok(_) => tracing::warn!(
+                "deleted {ACCEPT_LOSS}. It counts only after this process has reported a lost disk"
+            ),
+            Err(why) if why.kind() == io::ErrorKind::NotFound => {}
+            Err(why) => tracing::warn!("{} cannot be read and deleted: {why}", file.display()),
         }
         if let Some(accepted) = &mut wait.accepted {
             accepted.retain(|it| stranded.contains_key(it));
@@ -122,20 +134,22 @@ impl DiskCheck {
         };
         let mut stranded = without_running_replica(view, self.broker, lacks);
         self.update_consent(&stranded, wait);
-        // The list of an earlier check, if there is one.
-        let _ = fs::remove_file(self.home.join(ELECTIONS));
+        // The lists of an earlier check, if there are any.
+        for list in [ELECTIONS, LOST_PARTITIONS] {
+            let _ = fs::remove_file(self.home.join(list));
+        }
         let matters =
             |it: &TopicPartition| wait.accepted.as_ref().is_none_or(|all| !all.contains(it));
         let is_lost = |it: &TopicPartition, directory| lacks(it, directory) && matters(it);
         let hold = hold(view, self.broker, is_settled, is_lost);
-        stranded.retain(|it, others| matters(it) && hold.is_some() != others.is_empty());
+        stranded.retain(|it, _| matters(it));
         let why = match hold {
             Some(hold) => Some(self.advise(hold, &stranded, wait.accepted.is_some())),
             None => lost_only_replica(view.image(), self.broker, is_lost)
                 .map(|it| advise_consent(&it, &self.home)),
         };
         if let Some(why) = why {
-            wait.offered = Some(stranded.into_keys().collect());
+            wait.has_reported = true;
             return Err(why);
         }
         if wait.accepted.is_some() {
@@ -176,7 +190,7 @@ impl DiskCheck {
         let offer = self.offer_consent(stranded);
         if has_consent {
             return format!(
-                "{ACCEPT_LOSS} does not count for partitions that have had a running replica since the message that offered it. For those, {next}{offer}"
+                "{ACCEPT_LOSS} does not count for partitions that it has not listed, or that have had a running replica since. For those, {next}{offer}"
             );
         }
         format!(
@@ -186,23 +200,26 @@ impl DiskCheck {
         )
     }
 
-    /// Names each broker whose records a consent would erase. Empty if a consent would not help.
+    /// Empty if a consent would not help.
     fn offer_consent(&self, stranded: &Stranded) -> String {
-        let mut examples = BTreeMap::new();
-        for (partition, id) in
-            stranded.iter().flat_map(|(it, ids)| ids.iter().map(move |id| (it, id)))
-        {
-            examples.entry(id).or_insert_with(|| format!("{partition} on broker {id}"));
-        }
-        if examples.is_empty() {
+        if stranded.values().all(Vec::is_empty) {
             return String::new();
         }
-        format!(
-            ". {} partition(s) have no running replica. Only if ALL their folders are gone, such as {}: touch {}. That erases any that are left",
-            stranded.len(),
-            Vec::from_iter(examples.into_values()).join(" and "),
-            self.home.join(ACCEPT_LOSS).display()
-        )
+        let line = |(name, others): (&TopicPartition, &Vec<NodeId>)| match others.is_empty() {
+            true => format!("{name} had no other replica\n"),
+            false => format!("{name} has other replicas on brokers {others:?}\n"),
+        };
+        let file = self.home.join(LOST_PARTITIONS);
+        match fs::write(&file, String::from_iter(stranded.iter().map(line))) {
+            Ok(()) => format!(
+                ". {} lists {} partition(s) without a running replica. Only for those whose folders are gone on ALL their brokers, \
+                 copy their lines to {}. That erases any replica that is left",
+                file.display(),
+                stranded.len(),
+                self.home.join(ACCEPT_LOSS).display()
+            ),
+            Err(why) => format!(". {} cannot be written: {why}", file.display()),
+        }
     }
 
     fn advise_election(&self, partitions: &[TopicPartition]) -> String {
@@ -232,6 +249,9 @@ fn advise_consent(partition: &TopicPartition, home: &Path) -> String {
         home.join(ACCEPT_LOSS).display()
     )
 }
+
+#[cfg(test)]
+mod search;
 
 #[cfg(test)]
 mod tests {
@@ -306,12 +326,12 @@ mod tests {
     #[test]
     fn only_partitions_of_the_lost_disk_need_an_election() {
         let mut node = Node::new();
-        fs::write(node.path(ACCEPT_LOSS), "").unwrap();
+        fs::write(node.path(ACCEPT_LOSS), "a-1").unwrap();
         assert!(node.start().is_err() && node.start().is_err(), "a forgotten file counts");
         let list: serde_json::Value =
             serde_json::from_slice(&fs::read(node.path(ELECTIONS)).unwrap()).unwrap();
         assert_eq!(list, json!({"partitions": [{"topic": "a", "partition": 1}]}));
-        fs::write(node.path(ACCEPT_LOSS), "").unwrap();
+        fs::write(node.path(ACCEPT_LOSS), "a-1").unwrap();
         assert!(node.start().is_ok() && node.start().is_err());
 
         // The other complete replica may be on a lost disk too.
@@ -346,7 +366,7 @@ mod tests {
             assert!(why.contains(advice) && why.contains("quorate elect"), "{why}");
         }
         // It may have returned with an empty disk, so no consent lets it take over.
-        fs::write(node.path(ACCEPT_LOSS), "").unwrap();
+        fs::write(node.path(ACCEPT_LOSS), "a-1").unwrap();
         assert!(node.start().is_err());
     }
 
@@ -402,7 +422,7 @@ mod tests {
         let other = RegisterBrokerRecord { broker_id: 2, fenced: false, ..Default::default() };
         node.image.apply(&other.into()).unwrap();
         assert!(node.start().is_err());
-        fs::write(node.path(ACCEPT_LOSS), "").unwrap();
+        fs::write(node.path(ACCEPT_LOSS), "a-1").unwrap();
         assert!(
             node.start().is_err_and(|it| it.contains("does not count") && it.contains(ELECTIONS))
         );
@@ -415,24 +435,27 @@ mod tests {
             |fenced| RegisterBrokerRecord { broker_id: 2, fenced, ..Default::default() }.into();
         assert!(node.start().is_err());
         node.image.apply(&other(false)).unwrap();
-        fs::write(node.path(ACCEPT_LOSS), "").unwrap();
+        fs::write(node.path(ACCEPT_LOSS), "a-1").unwrap();
         assert!(node.start().is_err());
         node.image.apply(&other(true)).unwrap();
         assert!(node.start().is_err());
-        fs::write(node.path(ACCEPT_LOSS), "").unwrap();
+        fs::write(node.path(ACCEPT_LOSS), "a-1").unwrap();
         assert!(node.start().is_ok());
     }
 
     #[test]
-    fn consent_covers_only_what_the_message_has_named() {
-        let mut node = Node::new();
-        let other =
-            |fenced| RegisterBrokerRecord { broker_id: 2, fenced, ..Default::default() }.into();
-        node.image.apply(&other(false)).unwrap();
-        assert!(node.start().is_err_and(|it| !it.contains("touch")));
-        node.image.apply(&other(true)).unwrap();
-        fs::write(node.path(ACCEPT_LOSS), "").unwrap();
-        assert!(node.start().is_err_and(|it| it.contains("such as a-1 on broker 2: touch")));
+    fn consent_covers_only_the_partitions_that_it_lists() {
+        let node = Node::new();
+        fs::remove_dir_all(node.path("a-2")).unwrap();
+        assert!(node.start().is_err_and(|it| it.contains("lists 2 partition(s)")));
+        fs::write(node.path(ACCEPT_LOSS), "\n").unwrap();
+        assert!(node.start().is_err_and(|it| it.contains("lists 2 partition(s)")));
+        fs::write(node.path(ACCEPT_LOSS), "a-2 and any text\n").unwrap();
+        assert!(node.start().is_err());
+        let left = fs::read_to_string(node.path(LOST_PARTITIONS)).unwrap();
+        assert_eq!(left, "a-1 has other replicas on brokers [2]\n");
+        fs::write(node.path(ACCEPT_LOSS), left).unwrap();
+        assert!(node.start().is_ok());
     }
 
     #[test]
