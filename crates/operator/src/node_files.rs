@@ -137,6 +137,19 @@ mod tests {
     }
 
     #[test]
+    fn number_of_threads_needs_a_new_file() {
+        let (pod, ..) = created();
+        let is_current = |name: &str| {
+            let set =
+                |kafka: &mut Value, _: &mut Observed| kafka["kafka"]["config"][name] = json!(2);
+            with_cluster(set, |it| it.is_current(BROKER, &pod))
+        };
+        let names =
+            ["log.retention.ms", "num.replica.fetchers", "num.recovery.threads.per.data.dir"];
+        assert_eq!(names.map(is_current), [true, false, false]);
+    }
+
+    #[test]
     fn pod_that_does_not_start_gets_its_deleted_objects() {
         let (pod, files, claims) = created();
         let kinds = |files: &Files, claims: &Claims| {

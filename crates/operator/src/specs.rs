@@ -114,6 +114,13 @@ pub fn is_dynamic(name: &str) -> bool {
         ["ssl.", "sasl.", "listener", "advertised.", "principal.", "cordoned.", "config.providers"];
     find_in_kafka(name).is_some_and(|it| it.is_dynamic && !it.is_secret())
         && !OWN.iter().any(|it| name.starts_with(it))
+        && !is_thread_count(name)
+}
+
+/// Kafka accepts only half to twice the present number of threads. A broker that starts compares the dynamic value with its file, and
+/// if it refuses one, it ignores all dynamic settings.
+fn is_thread_count(name: &str) -> bool {
+    name.contains(".thread") || name == "num.replica.fetchers"
 }
 
 /// A `KafkaNodePool`.
