@@ -127,6 +127,7 @@ impl Worker {
             since_ms: None,
             down: BTreeMap::new(),
             lags: BTreeMap::new(),
+            lagging: Default::default(),
         };
         for target in &cluster.targets {
             let difference = findings.difference_to_read(target, now_ms);

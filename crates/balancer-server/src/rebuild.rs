@@ -123,6 +123,7 @@ impl Rebuild {
         let spare: Vec<NodeId> = planned.filter(|it| !copies.from.contains(it)).collect();
         if spare.len() < copies.wrong.len() {
             copies.check_min_in_sync(info, input.min_in_sync.get(&name.topic).copied())?;
+            copies.wrong.iter().try_for_each(|id| check_replicates(input, *id))?;
         }
         Ok((self.steps(&copies, &spare), self.describe(&copies, &spare)))
     }
@@ -207,6 +208,20 @@ impl Copies<'_> {
              {min}, so producers could not write. Add a broker, or lower min.insync.replicas for that time"
         ))
     }
+}
+
+/// A broker that cannot replicate gets no new copy, so its present one must stay. One partition alone shows nothing: its copy is wrong.
+fn check_replicates(input: &PlanInput, broker: NodeId) -> Result<(), String> {
+    let all = input.state.topics.values().flat_map(|it| &it.partitions);
+    let own =
+        Vec::from_iter(all.filter(|it| it.replicas.len() > 1 && it.replicas.contains(&broker)));
+    if own.len() < 2 || own.iter().any(|it| it.isr.len() > 1 && it.isr.contains(&broker)) {
+        return Ok(());
+    }
+    Err(format!(
+        "there is no spare broker, and broker {broker} is in sync with no other broker. It may be unable to get a new copy. Its log says \
+         why: look for a failed login or connection"
+    ))
 }
 
 fn partition<'a>(input: &'a PlanInput, name: &TopicPartition) -> Option<&'a PartitionInfo> {

@@ -38,6 +38,14 @@ pub struct Checked {
 }
 
 impl Checked {
+    /// Keeps a repair from deleting the short copies of these brokers. See [`Checker::lagging`].
+    pub fn doubt_stuck(&mut self, lagging: &BTreeSet<NodeId>) {
+        let doubted = lagging.iter().filter_map(|id| self.stuck.remove(id));
+        self.unfinished.extend(doubted.map(|why| {
+            format!("{why}. It lags in many partitions: look at its log, and then compare this one alone")
+        }));
+    }
+
     /// Whether everything was compared, and no difference found.
     pub fn is_identical(&self) -> bool {
         self.differences.is_empty() && self.is_finished()
@@ -70,6 +78,8 @@ pub struct Checker {
     pub down: BTreeMap<NodeId, (Instant, String)>,
     /// For each broker: in how many partitions the wait for its records has failed, and since when.
     pub lags: BTreeMap<NodeId, (Instant, u32)>,
+    /// The brokers that have lagged in many partitions. The cause is then probably not in their files.
+    pub lagging: BTreeSet<NodeId>,
 }
 
 impl Checker {

@@ -350,6 +350,7 @@ impl<'a> Run<'a> {
                     "broker {broker} has only the records before offset {end}, others those before {goal}"
                 );
                 if !is_patient {
+                    self.checker.lagging.insert(*broker);
                     self.unfinished.push(format!(
                         "{has}, and it lags in many partitions: compare this one alone, or later"
                     ));

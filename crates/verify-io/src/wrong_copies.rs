@@ -112,6 +112,14 @@ mod tests {
     }
 
     #[test]
+    fn short_copy_of_a_broker_that_lags_everywhere_is_not_stuck() {
+        let stuck = [1, 2].map(|id| (NodeId(id), String::new())).into();
+        let mut checked = Checked { stuck, ..Default::default() };
+        checked.doubt_stuck(&[NodeId(2)].into());
+        assert!(checked.stuck.keys().eq(&[NodeId(1)]) && checked.unfinished.len() == 1);
+    }
+
+    #[test]
     fn only_good_copy_is_never_touched() {
         let good = || Held::Records { version: 0, epoch: 1 };
         let other = || Held::Records { version: 1, epoch: 1 };

@@ -214,6 +214,18 @@ fn without_spare_broker_enough_copies_must_remain() {
 }
 
 #[test]
+fn broker_that_cannot_replicate_keeps_its_copy() {
+    let mut input = input_in_sync();
+    let partitions = &mut input.state.topics.get_mut("a").unwrap().partitions;
+    partitions[0].replicas = [1, 2, 3, 4].map(NodeId).to_vec();
+    partitions[0].leader = Some(NodeId(1));
+    partitions.iter_mut().for_each(|it| it.isr.retain(|id| *id != NodeId(4)));
+    input.min_in_sync.insert("a".to_owned(), 1);
+    let Err(Refused::Impossible { why }) = rebuild(input, 0, &[4]) else { panic!() };
+    assert!(why.contains("broker 4 is in sync with no other broker"), "{why}");
+}
+
+#[test]
 fn partition_without_good_copy_stays_as_it_is() {
     let mut input = input_in_sync();
     let refusal = |result| match result {

@@ -152,6 +152,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
         since_ms,
         down: BTreeMap::new(),
         lags: BTreeMap::new(),
+        lagging: Default::default(),
     };
     let as_json = parsed.has("json");
     let mut found = check(&mut checker, open, !as_json);
@@ -204,6 +205,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
             checker.replicas = Replicas::new(client, cluster.addresses);
             checker.down.clear();
             checker.lags.clear();
+            checker.lagging.clear();
             checker.pace = Pace::new(rate, cluster.targets.len(), tell);
             outln!("comparing the repaired partitions again");
             found = check(&mut checker, cluster.targets.clone(), true);
@@ -253,6 +255,7 @@ fn check(checker: &mut Checker, targets: Vec<Target>, prints: bool) -> Vec<(Targ
             journal.note_done(&target);
         }
     }
+    found.iter_mut().for_each(|(_, it)| it.doubt_stuck(&checker.lagging));
     found
 }
 
