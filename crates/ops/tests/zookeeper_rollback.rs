@@ -3,6 +3,7 @@
 use crate::zookeeper_world::{BEFORE_COPY, COPIED, DUAL_WRITE, FINISHED, FLAG, World};
 use quorate_base::NodeId;
 use quorate_ops::zookeeper::{Comparison, Rollback, RollbackStep, reason_to_wait, rollback_writes};
+use quorate_protocol::records::{ConfigRecord, RegisterBrokerRecord};
 use quorate_zookeeper::{
     ControllerNode, MigrationNode, MigrationProgress, PartitionNode, PartitionState, TopicNode,
     Write, path,
@@ -87,6 +88,47 @@ fn rollback_from_kraft_mode_takes_each_step_in_order() {
     says(23, &world, "restart broker(s) 1, 2 without the settings");
     [1, 2].into_iter().for_each(|id| world.set(id, FLAG, "false", None));
     assert_eq!(says(24, &world, ""), RollbackStep::Done);
+}
+
+#[test]
+fn rollback_ends_without_a_lost_broker() {
+    let mut world = world(DUAL_WRITE);
+    stop_controllers(&mut world);
+    let state = &mut world.zookeeper;
+    (state.migration, state.controller_epoch) = (None, Some(52));
+    state.controller = Some(ControllerNode { id: NodeId(1), kraft_epoch: None });
+    world.set(1, FLAG, "false", None);
+    world.set(2, FLAG, "false", None);
+    let mut earlier = Rollback::new(true);
+    assert_eq!(step(&mut earlier, 0, &world).0, RollbackStep::Done);
+
+    world.zookeeper.brokers.remove(&NodeId(2));
+    let partition = world.zookeeper.topics.get_mut("orders").unwrap().partitions.get_mut(&0);
+    partition.unwrap().state.as_mut().unwrap().isr = vec![NodeId(1)];
+    assert_eq!(step(&mut earlier, 1, &world).0, RollbackStep::Wait, "it may be restarting");
+    let (next, text) = step(&mut Rollback::new(false), 0, &world);
+    assert!(next == RollbackStep::Wait && text.contains("--accept-loss"), "{text}");
+    assert_eq!(step(&mut Rollback::new(true), 0, &world).0, RollbackStep::Done);
+}
+
+#[test]
+fn rollback_names_a_stopped_broker_without_replicas() {
+    let mut world = world(DUAL_WRITE);
+    world.apply(RegisterBrokerRecord { broker_id: 3, fenced: true, ..Default::default() }.into());
+    let (_, text) = step(&mut Rollback::new(false), 0, &world);
+    assert!(text.contains("broker 3") && text.contains("delete those folders"), "{text}");
+}
+
+#[test]
+fn rollback_names_topic_settings_of_kafka_4() {
+    let mut world = world(DUAL_WRITE);
+    let (resource_name, name, value) =
+        ("orders".into(), "remote.copy.lag.ms".into(), Some("1".into()));
+    world.apply(
+        ConfigRecord { resource_type: 2, resource_name, name, value, ..Default::default() }.into(),
+    );
+    let (_, text) = step(&mut Rollback::new(false), 0, &world);
+    assert!(text.contains("remote.copy.lag.ms of topic orders"), "{text}");
 }
 
 /// A reason not to write, and whether `--accept-loss` overrides it.

@@ -233,6 +233,23 @@ pub(super) fn migrating_brokers(image: &Image) -> Vec<NodeId> {
     image.cluster.brokers().filter(|it| it.is_migrating_zk_broker).map(|it| it.id).collect()
 }
 
+/// Names the settings of topics that Kafka 3.9 lacks.
+pub(super) fn topic_settings_of_kafka_4(image: &Image) -> Vec<String> {
+    const NAMES: [&str; 5] = [
+        "errors.deadletterqueue.group.enable",
+        "internal.segment.bytes",
+        "max.decompressed.message.bytes",
+        "remote.copy.lag.bytes",
+        "remote.copy.lag.ms",
+    ];
+    let topics = image.configs.iter().filter(|(it, _)| it.kind == ConfigResourceKind::Topic);
+    let found = topics.flat_map(|(topic, values)| {
+        let names = NAMES.into_iter().filter(|name| values.get(*name).is_some());
+        names.map(|name| format!("{name} of topic {}", topic.name))
+    });
+    found.collect()
+}
+
 /// Names what ZooKeeper cannot store.
 pub(super) fn without_place_in_zookeeper(image: &Image) -> Vec<String> {
     let kinds = [ConfigResourceKind::ClientMetrics, ConfigResourceKind::Group];

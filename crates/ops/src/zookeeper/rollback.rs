@@ -45,6 +45,8 @@ pub enum RollbackStep {
 pub struct Rollback {
     /// The operator continues without evidence that ZooKeeper has everything.
     accepts_loss: bool,
+    /// The brokers with replicas that have not run since this command began. `None` before the first step.
+    away: Option<BTreeSet<NodeId>>,
     /// The last comparison, if it found no lasting difference.
     compared: Option<Compared>,
     /// The offset of the last committed change that ZooKeeper must get.
@@ -94,6 +96,10 @@ impl Rollback {
         if findings.refuses() {
             return (findings, RollbackStep::Impossible);
         }
+        let in_kraft_mode = brokers_in_kraft_mode(it);
+        let is_away =
+            |id: &NodeId| !it.zookeeper.brokers.contains_key(id) && !in_kraft_mode.contains(id);
+        self.away.get_or_insert_with(|| holders(it)).retain(is_away);
         let step = match it.quorum {
             KraftQuorum::Running { observed, .. } => self.with_quorum(
                 now,
@@ -210,7 +216,7 @@ impl Rollback {
         let awaited = it.comparison.awaited;
         self.compared = is_complete.then_some(Compared { at: now, has_copy, epoch, awaited });
         if !in_kraft_mode.is_empty() {
-            znode_rules::work_in_progress(it, findings);
+            self.work_in_progress(it, findings);
             return RollbackStep::Operator(format!(
                 "restart broker(s) {} in ZooKeeper mode with the settings of the migration, one after the other. A broker \
                  that was added in KRaft mode cannot do that: move its replicas, and stop it",
@@ -269,6 +275,8 @@ impl Rollback {
             return RollbackStep::Wait;
         }
         if writes.is_empty() {
+            znode_rules::no_controller(it, findings);
+            self.work_in_progress(it, findings);
             let step = after_the_transaction(it, findings);
             let is_starting = it.reports.controller_is_starting;
             if is_starting {
@@ -302,6 +310,20 @@ impl Rollback {
             findings.add(Wait, CONTROLLERS, text);
         }
         RollbackStep::Write(writes)
+    }
+
+    /// The next broker may restart when the others have caught up. A lost one never does. One that stops later is probably restarting.
+    fn work_in_progress(&self, it: &Observation<'_>, findings: &mut Findings) {
+        let away = self.away.clone().unwrap_or_default();
+        let text = match self.accepts_loss {
+            true => "it has replicas, and does not run. The rollback goes on without it",
+            false => {
+                "it has replicas, and does not run. If it is lost for good, run this command again with --accept-loss"
+            }
+        };
+        away.iter().for_each(|id| findings.add(Warning, &format!("broker {id}"), text));
+        let lost = if self.accepts_loss { away } else { BTreeSet::new() };
+        znode_rules::work_without(it, &lost, findings);
     }
 
     /// Whether no controller has taken charge or written for [`QUIET`].
@@ -386,11 +408,21 @@ pub(super) fn brokers_in_kraft_mode(it: &Observation<'_>) -> BTreeSet<NodeId> {
     registered.chain(responding.map(|(id, _)| *id)).collect()
 }
 
+/// The brokers with replicas.
+fn holders(it: &Observation<'_>) -> BTreeSet<NodeId> {
+    it.zookeeper.partitions().flat_map(|(_, _, it)| it.replicas.iter().copied()).collect()
+}
+
 /// A broker that is just restarting cannot finish that without the quorum.
 fn brokers_that_are_away(it: &Observation<'_>, findings: &mut Findings, accepts_loss: bool) {
     let Some(image) = it.image().filter(|_| it.kraft_controller().is_some()) else { return };
-    let holders: BTreeSet<NodeId> =
-        it.zookeeper.partitions().flat_map(|(_, _, it)| it.replicas.iter().copied()).collect();
+    let holders = holders(it);
+    // ZooKeeper's controller does not know which topics the quorum has deleted, and a broker in ZooKeeper mode keeps their folders.
+    for id in image.cluster.brokers().filter(|it| it.fenced).map(|it| it.id) {
+        let text = "it does not run, and may have folders of topics that were deleted since. If it does not start before the controllers \
+                    stop, delete those folders. Otherwise new topics with these names do not work there";
+        findings.add(Warning, &format!("broker {id}"), text);
+    }
     for id in holders {
         let is_back =
             image.cluster.broker(id).is_some_and(|it| it.is_migrating_zk_broker && !it.fenced);
@@ -408,6 +440,14 @@ fn what_stays_behind(it: &Observation<'_>, findings: &mut Findings) {
         let text = format!("ZooKeeper cannot store {}. The rollback loses that", listed(&lost));
         findings.add(Warning, QUORUM, text);
     }
+    let unknown = it.image().map(quorum_rules::topic_settings_of_kafka_4).unwrap_or_default();
+    if !unknown.is_empty() {
+        let text = format!(
+            "Kafka 3.9 does not know {}. After the rollback, it refuses other changes of such a topic's settings. Delete them first",
+            listed(&unknown)
+        );
+        findings.add(Warning, QUORUM, text);
+    }
     let has_raised_epochs = it.image().is_some_and(|image| {
         let mut all = image.topics.iter_by_id().flat_map(|it| image.topics.partitions(it.id));
         all.any(|(_, it)| it.partition_epoch() >= RAISED_EPOCH)
@@ -421,8 +461,6 @@ fn what_stays_behind(it: &Observation<'_>, findings: &mut Findings) {
 
 /// A broker takes over, and then the brokers lose the settings of the migration.
 fn after_the_transaction(it: &Observation<'_>, findings: &mut Findings) -> RollbackStep {
-    znode_rules::no_controller(it, findings);
-    znode_rules::work_in_progress(it, findings);
     broker_rules::silent_brokers(it, findings);
     let is_starting = |id: &&NodeId| it.reports.silent.contains(id) || !it.brokers.contains_key(id);
     for id in it.zookeeper.brokers.keys().filter(is_starting) {

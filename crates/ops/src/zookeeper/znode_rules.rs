@@ -138,11 +138,22 @@ pub(super) fn missing_brokers(it: &Observation<'_>, findings: &mut Findings) {
 }
 
 pub(super) fn work_in_progress(it: &Observation<'_>, findings: &mut Findings) {
+    work_without(it, &BTreeSet::new(), findings);
+}
+
+/// The same, without what only the `lost` brokers could finish.
+pub(super) fn work_without(it: &Observation<'_>, lost: &BTreeSet<NodeId>, findings: &mut Findings) {
     let state = it.zookeeper;
     let mut wait = |text: String| findings.add(Wait, CLUSTER, text);
-    if !state.deletions.is_empty() {
+    let is_lost = |id: &NodeId| lost.contains(id);
+    let can_end = |name: &&String| {
+        let mut all = state.topics.get(*name).into_iter().flat_map(|it| it.partitions.values());
+        !all.any(|it| it.replicas.iter().any(is_lost))
+    };
+    let deletions = Vec::from_iter(state.deletions.iter().filter(can_end));
+    if !deletions.is_empty() {
         let text = "is not finished. It ends when all brokers with replicas run";
-        wait(format!("the deletion of topic(s) {} {text}", listed(&state.deletions)));
+        wait(format!("the deletion of topic(s) {} {text}", listed(&deletions)));
     }
     let moving = partitions(it, |it| !it.adding.is_empty() || !it.removing.is_empty());
     if !moving.is_empty() {
@@ -153,13 +164,17 @@ pub(super) fn work_in_progress(it: &Observation<'_>, findings: &mut Findings) {
     if state.election_requested {
         wait(format!("{} has an election that has not ended", path::ELECTION));
     }
-    let offline = partitions(it, |it| it.state.as_ref().is_some_and(|it| it.leader.is_none()));
+    let can_lead = |isr: &[NodeId]| isr.is_empty() || !isr.iter().all(is_lost);
+    let offline = partitions(it, |it| {
+        it.state.as_ref().is_some_and(|it| it.leader.is_none() && can_lead(&it.isr))
+    });
     if !offline.is_empty() {
         wait(format!("{} partition(s) have no leader: {}", offline.len(), listed(&offline)));
     }
     let incomplete = partitions(it, |partition| {
         let state = partition.state.as_ref();
-        state.is_some_and(|it| it.leader.is_some() && it.isr.len() < partition.replicas.len())
+        let awaited = || partition.replicas.iter().filter(|id| !is_lost(id));
+        state.is_some_and(|it| it.leader.is_some() && awaited().any(|id| !it.isr.contains(id)))
     });
     if !incomplete.is_empty() {
         let text = "have replicas that are not in sync";
