@@ -116,6 +116,10 @@ fn plan_without(
     let plan = plan(&cluster, &request, &exclusions, &settings);
     let plan = plan.map_err(|refusal| match refusal {
         Refusal::UnknownBrokers(ids) => Refused::UnknownBrokers(ids),
+        other if cordoned.is_empty() && !exclusions.removed.is_empty() => impossible(format!(
+            "{other}. Brokers {:?} were removed and get nothing. To use them again, add them",
+            exclusions.removed
+        )),
         other if cordoned.is_empty() => impossible(other.to_string()),
         other => impossible(format!(
             "{other}. Brokers {cordoned:?} are cordoned: they get nothing, and a partition that moves must leave them"

@@ -123,7 +123,7 @@ impl Rebuild {
         let spare: Vec<NodeId> = planned.filter(|it| !copies.from.contains(it)).collect();
         if spare.len() < copies.wrong.len() {
             copies.check_min_in_sync(info, input.min_in_sync.get(&name.topic).copied())?;
-            copies.wrong.iter().try_for_each(|id| check_replicates(input, *id))?;
+            copies.wrong.iter().try_for_each(|id| check_replicates(input, *id, copies.good[0]))?;
         }
         Ok((self.steps(&copies, &spare), self.describe(&copies, &spare)))
     }
@@ -210,17 +210,21 @@ impl Copies<'_> {
     }
 }
 
-/// A broker that cannot replicate gets no new copy, so its present one must stay. One partition alone shows nothing: its copy is wrong.
-fn check_replicates(input: &PlanInput, broker: NodeId) -> Result<(), String> {
-    let all = input.state.topics.values().flat_map(|it| &it.partitions);
-    let own =
-        Vec::from_iter(all.filter(|it| it.replicas.len() > 1 && it.replicas.contains(&broker)));
-    if own.len() < 2 || own.iter().any(|it| it.isr.len() > 1 && it.isr.contains(&broker)) {
+/// A broker that cannot replicate from `source` gets no new copy, so its present one must stay. The fault may be on either side. One
+/// partition alone shows nothing: its copy is wrong.
+fn check_replicates(input: &PlanInput, broker: NodeId, source: NodeId) -> Result<(), String> {
+    let all = || input.state.topics.values().flat_map(|it| &it.partitions);
+    let own = || all().filter(|it| it.replicas.len() > 1 && it.replicas.contains(&broker));
+    let is_in_sync = |it: &PartitionInfo| it.isr.len() > 1 && it.isr.contains(&broker);
+    let shared = || own().filter(|it| it.leader == Some(source));
+    let fails = own().count() > 1 && !own().any(is_in_sync);
+    let fails_with_source = shared().count() > 1 && !shared().any(is_in_sync);
+    if !fails && !fails_with_source {
         return Ok(());
     }
     Err(format!(
-        "there is no spare broker, and broker {broker} is in sync with no other broker. It may be unable to get a new copy. Its log says \
-         why: look for a failed login or connection"
+        "there is no spare broker, and broker {broker} is in sync with broker {source} nowhere. It may be unable to get a new copy. Its log \
+         says why: look for a failed login or connection"
     ))
 }
 

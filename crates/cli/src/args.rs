@@ -4,6 +4,7 @@
 use crate::failure::Failure;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command};
+use quorate_base::NodeId;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
@@ -143,6 +144,13 @@ impl Parsed {
         self.note_read(name);
         let given = self.matches.try_get_many::<String>(name).ok().flatten();
         given.into_iter().flatten().map(String::as_str)
+    }
+
+    /// The ids in an option with lists of brokers, such as `11,12`.
+    pub fn brokers(&self, name: &str) -> Result<BTreeSet<NodeId>, Failure> {
+        let ids = self.values(name).flat_map(|list| list.split(','));
+        let ids: Option<_> = ids.map(|id| id.trim().parse().ok()).collect();
+        ids.ok_or_else(|| Failure::usage(format!("--{name} takes broker ids: 11,12")))
     }
 
     /// The arguments that are not options, in order.

@@ -3,12 +3,13 @@
 use crate::failure::Failure;
 use crate::quorum::observe::ask_each;
 use crate::shadow::arguments::{Bootstrap, election_rules, rules};
+use quorate_base::NodeId;
 use quorate_client::{Brokers, Options, Quorum};
 use quorate_controller::ControllerConfig;
 use quorate_metadata::{ConfigResource, ConfigResourceKind, Image};
 use quorate_ops::ObservedQuorum;
 use quorate_storage::read_properties;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
@@ -36,15 +37,15 @@ impl NamedBrokers {
     }
 
     /// The values of all running brokers that have no dynamic one. Empty if none of them could be asked.
-    fn min_insync_replicas(&self, image: &Image) -> BTreeSet<i32> {
+    fn min_insync_replicas(&self, image: &Image) -> BTreeMap<NodeId, i32> {
         let Ok(brokers) = Brokers::connect(self.addresses.clone(), self.client.clone()) else {
-            return BTreeSet::new();
+            return BTreeMap::new();
         };
         let mut addresses = brokers.addresses().clone();
         addresses.retain(|id, _| image.configs.node_value(*id, MIN_ISR).is_none());
         let asking = Quorum::new(self.addresses.clone(), self.client.clone(), TIMEOUT);
-        let all = ask_each(&asking, addresses).into_values();
-        all.filter_map(|it| it.info.ok()?.min_insync_replicas()).collect()
+        let all = ask_each(&asking, addresses).into_iter();
+        all.filter_map(|(id, it)| Some((id, it.info.ok()?.min_insync_replicas()?))).collect()
     }
 }
 
@@ -110,7 +111,8 @@ impl Assumptions {
             return None;
         }
         // A broker refuses acks=all by the value in its own file.
-        let of_brokers = brokers.min_insync_replicas(image).pop_last();
+        self.config.min_isr_of_brokers = brokers.min_insync_replicas(image);
+        let of_brokers = self.config.min_isr_of_brokers.values().copied().max();
         let least = &mut self.config.settings.min_insync_replicas;
         let of_file = self.is_given.then_some(*least);
         *least = of_brokers.or_else(|| of_controllers().max(of_file)).unwrap_or(*least);
@@ -166,7 +168,7 @@ impl Assumptions {
         };
         let mut values = BTreeSet::new();
         if of_cluster.is_none() {
-            values = brokers.min_insync_replicas(image);
+            values = brokers.min_insync_replicas(image).into_values().collect();
             let is_of_broker = self.is_given_for_brokers();
             values.extend(is_of_broker.then_some(self.config.settings.min_insync_replicas));
         }

@@ -24,9 +24,7 @@ pub fn option() -> Arg {
 
 /// The ids, in ascending order.
 pub fn parse(parsed: &Parsed) -> Result<Vec<NodeId>, Failure> {
-    let ids = parsed.values("stale-brokers").flat_map(|list| list.split(','));
-    let ids: Option<BTreeSet<NodeId>> = ids.map(|id| id.trim().parse().ok()).collect();
-    ids.map(Vec::from_iter).ok_or_else(|| Failure::usage("--stale-brokers takes broker ids: 11,12"))
+    parsed.brokers("stale-brokers").map(Vec::from_iter)
 }
 
 /// A mistyped id would leave the stale broker in sync.

@@ -16,6 +16,8 @@ pub struct ControllerConfig {
     pub cluster_id: Str,
     /// Settings for brokers, topics and tokens.
     pub settings: ControllerSettings,
+    /// `min.insync.replicas` in the files of single brokers. Only tools that have asked the brokers know it.
+    pub min_isr_of_brokers: BTreeMap<NodeId, i32>,
     /// `metadata.max.idle.interval.ms`: a NoOpRecord is written after this long without a record; zero turns it off.
     pub metadata_max_idle_interval: Duration,
     /// Largest number of records in one append.
@@ -65,6 +67,7 @@ impl Default for ControllerConfig {
             node_id: NodeId(-1),
             cluster_id: Str::from(""),
             settings: ControllerSettings::default(),
+            min_isr_of_brokers: BTreeMap::new(),
             metadata_max_idle_interval: Duration::from_millis(500),
             max_records_per_batch: crate::MAX_RECORDS_PER_BATCH,
             partitions_per_step: crate::PARTITIONS_PER_STEP,

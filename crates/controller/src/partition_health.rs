@@ -14,6 +14,7 @@ use std::fmt;
 pub struct RequiredInSync<'a> {
     image: &'a Image,
     in_files: usize,
+    in_own_files: BTreeMap<NodeId, i32>,
     /// The last topic, and its own value.
     of_topic: Option<(Uuid, Option<usize>)>,
     of_leaders: BTreeMap<Option<NodeId>, usize>,
@@ -23,7 +24,14 @@ impl<'a> RequiredInSync<'a> {
     /// Assumes that the brokers' files have the `min.insync.replicas` of `config`.
     pub fn new(image: &'a Image, config: &ControllerConfig) -> RequiredInSync<'a> {
         let in_files = usize::try_from(config.settings.min_insync_replicas).unwrap_or(0);
-        RequiredInSync { image, in_files, of_topic: None, of_leaders: BTreeMap::new() }
+        let in_own_files = config.min_isr_of_brokers.clone();
+        RequiredInSync {
+            image,
+            in_files,
+            in_own_files,
+            of_topic: None,
+            of_leaders: BTreeMap::new(),
+        }
     }
 
     /// The number for a partition of this topic, at its present leader.
@@ -48,7 +56,8 @@ impl<'a> RequiredInSync<'a> {
                 Some(id) => configs.node_value(id, MIN_INSYNC_REPLICAS),
                 None => configs.value(&ConfigResource::default_broker(), MIN_INSYNC_REPLICAS),
             };
-            number(value).unwrap_or(self.in_files)
+            let in_own_file = || usize::try_from(*self.in_own_files.get(&leader?)?).ok();
+            number(value).or_else(in_own_file).unwrap_or(self.in_files)
         })
     }
 }
@@ -146,4 +155,15 @@ impl ProblemCounts {
             *count = count.saturating_sub(1);
         }
     }
+}
+
+#[cfg(test)]
+#[test]
+fn file_of_the_leader_counts() {
+    let mut config =
+        ControllerConfig { min_isr_of_brokers: [(NodeId(1), 2)].into(), ..Default::default() };
+    config.settings.min_insync_replicas = 3;
+    let image = Image::empty();
+    let mut required = RequiredInSync::new(&image, &config);
+    assert_eq!([1, 2].map(|id| required.of_leader(Some(NodeId(id)))), [2, 3]);
 }

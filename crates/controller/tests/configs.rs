@@ -481,6 +481,20 @@ fn legacy_alter_configs_rejects_invalid_requests() {
 }
 
 #[test]
+fn sizes_that_stop_brokers_are_refused() {
+    let is_accepted = |(key, value): (&str, &str)| {
+        let settings = [(Str::from(key), Some(Str::from(value)))];
+        Desk::at(30)
+            .decide(|env, draft, _| set_new_topic_configs(env, draft, "new", &settings))
+            .0
+            .is_ok()
+    };
+    let index = "segment.index.bytes";
+    let cases = [(index, "11"), (index, "12"), ("internal.segment.bytes", "-1")];
+    assert_eq!(cases.map(is_accepted), [false, true, false]);
+}
+
+#[test]
 fn new_topic_configs_use_file_defaults() {
     let mut desk = Desk::at(30);
     let new = |desk: &mut Desk, key: &str, value: &str| {

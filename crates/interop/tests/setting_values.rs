@@ -176,8 +176,9 @@ fn the_same_values_are_accepted_as_by_kafka() -> TestResult<()> {
             let theirs = kafka.judge(resource, setting, value)?;
             let ours = quorate.judge(resource, setting, value)?;
             compared += 1;
-            let is_stricter =
-                ours.0 == ErrorCode::InvalidConfig && UNUSUAL_NUMBERS.contains(&value);
+            let is_stricter = ours.0 == ErrorCode::InvalidConfig
+                && (UNUSUAL_NUMBERS.contains(&value)
+                    || ours.1.contains("brokers cannot create the log"));
             if theirs.0 != ours.0 && !is_stricter {
                 differences.push(format!("{setting}={value:?}: Kafka {theirs:?}, we {ours:?}"));
             }

@@ -349,6 +349,8 @@ async fn processes(
     {
         snapshot.executor = balancer::executor(balancer, task).await;
         seen.moved_percent = snapshot.executor.as_ref().and_then(progress::percentage);
+        let waiting = snapshot.executor.as_ref().and_then(|it| it["waiting"].as_str());
+        seen.moves_wait = waiting.map(|it| it[..it.floor_char_boundary(1_000)].to_owned());
     }
     let addresses = snapshot.pods.brokers();
     let mut reader = place.reader.clone().lock_owned().await;

@@ -258,9 +258,15 @@ impl Plan {
             };
             let gone: Vec<NodeId> =
                 old.iter().copied().filter(|id| images.now.cluster.broker(*id).is_none()).collect();
+            let is_cordoned =
+                |id: &&NodeId| images.now.cluster.broker(**id).is_some_and(|it| it.is_cordoned());
+            let cordoned = Vec::from_iter(old.iter().filter(is_cordoned));
             match since(&old, &new, &now) {
                 Since::Restored => self.restored += 1,
                 Since::ChangedAgain => self.changed_again(what, format!("{now:?}")),
+                Since::Same if !cordoned.is_empty() => self.obstacles.push(format!(
+                    "{what} were {old:?}, and the brokers {cordoned:?} are cordoned. Clear their cordoned.log.dirs first"
+                )),
                 Since::Same if !gone.is_empty() => {
                     self.obstacles.push(format!(
                         "{what} were {old:?}, and the brokers {gone:?} are not registered any more"

@@ -46,6 +46,18 @@ fn large_reassignment_is_undone_in_parts_and_followed() {
 }
 
 #[test]
+fn cordoned_broker_is_an_obstacle_before_anything_is_sent() {
+    let (before, after) = (with_replicas(&[1, 2], &[]), with_replicas(&[1], &[]));
+    let (mut now, log_dirs) = (after.clone(), vec![Uuid([9; 16])]);
+    let cordoned_log_dirs = Some(log_dirs.clone());
+    let cordoned =
+        RegisterBrokerRecord { broker_id: 2, log_dirs, cordoned_log_dirs, ..Default::default() };
+    now.apply(&cordoned.into()).unwrap();
+    let plan = Plan::new(&before, &after, &now, None);
+    assert!(plan.obstacles.first().is_some_and(|it| it.contains("are cordoned")));
+}
+
+#[test]
 fn min_insync_replicas_stays_while_a_partition_waits_for_an_eligible_replica() {
     for (resource_type, name) in [(2, "t"), (4, "")] {
         let before = with_replicas(&[1, 2], &[]);

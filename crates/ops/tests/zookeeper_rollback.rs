@@ -99,16 +99,28 @@ fn rollback_ends_without_a_lost_broker() {
     state.controller = Some(ControllerNode { id: NodeId(1), kraft_epoch: None });
     world.set(1, FLAG, "false", None);
     world.set(2, FLAG, "false", None);
-    let mut earlier = Rollback::new(true);
+    let without_2 = || Rollback::new(false).without_brokers([NodeId(2)].into());
+    let mut earlier = without_2();
     assert_eq!(step(&mut earlier, 0, &world).0, RollbackStep::Done);
 
     world.zookeeper.brokers.remove(&NodeId(2));
     let partition = world.zookeeper.topics.get_mut("orders").unwrap().partitions.get_mut(&0);
     partition.unwrap().state.as_mut().unwrap().isr = vec![NodeId(1)];
     assert_eq!(step(&mut earlier, 1, &world).0, RollbackStep::Wait, "it may be restarting");
-    let (next, text) = step(&mut Rollback::new(false), 0, &world);
-    assert!(next == RollbackStep::Wait && text.contains("--accept-loss"), "{text}");
-    assert_eq!(step(&mut Rollback::new(true), 0, &world).0, RollbackStep::Done);
+    let (next, text) = step(&mut Rollback::new(true), 0, &world);
+    assert!(next == RollbackStep::Wait && text.contains("--lost-brokers 2"), "{text}");
+    assert_eq!(step(&mut without_2(), 0, &world).0, RollbackStep::Done);
+}
+
+#[test]
+fn lost_broker_allows_no_loss_of_metadata() {
+    let mut world = world(DUAL_WRITE);
+    world.zookeeper.brokers.remove(&NodeId(2));
+    let mut rollback = Rollback::new(false).without_brokers([NodeId(2)].into());
+    assert!(step(&mut rollback, 0, &world).1.contains("stop all controllers"));
+    rollback.on_outage();
+    stop_controllers(&mut world);
+    assert!(!writes(&mut rollback, 1, &world));
 }
 
 #[test]

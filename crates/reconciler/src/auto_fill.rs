@@ -16,6 +16,9 @@ pub(crate) fn wanted(queue: &Queue) -> BTreeSet<NodeId> {
 
 /// Remembers a new broker before it gets its pod, and forgets it when it is filled or gone.
 pub(crate) fn update(seen: &Observed, queue: &mut Queue, now_ms: i64) {
+    for entry in queue.rebalances.iter().filter(|it| matches!(it.phase, Phase::Running(Some(_)))) {
+        queue.removed.retain(|id| !entry.filled_brokers().contains(id) || !has_returned(seen, *id));
+    }
     let Some(fill) = &seen.spec.auto_fill else { return queue.unfilled.clear() };
     let stays =
         |id: &NodeId| seen.roles(*id).is_some_and(|it| it.is_broker) && !seen.is_leaving(*id);
@@ -59,6 +62,22 @@ pub(crate) fn change(seen: &Observed) -> Option<Change> {
             Some(Change::ApplyDrain(fill.name.clone(), spec))
         }
     }
+}
+
+fn has_returned(seen: &Observed, id: NodeId) -> bool {
+    seen.roles(id).is_some_and(|it| it.is_broker) && !seen.is_leaving(id)
+}
+
+/// Names the brokers with the id of a removed one. The balancer gives them nothing until a rebalance adds them.
+pub(crate) fn reused_ids(seen: &Observed) -> Option<Warning> {
+    let has_balancer = seen.spec.disk_drain.is_some();
+    let returned = join(seen.queue.removed.iter().filter(|id| has_returned(seen, **id)));
+    let message = format!(
+        "Brokers [{returned}] have the ids of removed brokers. If the balancer emptied those, no rebalance gives them replicas. Apply a \
+         KafkaRebalance with spec: {{mode: add-brokers, brokers: [{returned}]}}."
+    );
+    (has_balancer && seen.spec.auto_fill.is_none() && !returned.is_empty())
+        .then_some(Warning { reason: Reason::BrokersNotAdded, message })
 }
 
 /// Why new brokers stay empty.

@@ -1,5 +1,6 @@
 //! The status of the `Kafka` resource.
 
+use crate::metadata::Broker;
 use crate::mutant::mutated;
 use crate::observed::{BalancerState, Observed, Pod};
 use crate::queue::Founding;
@@ -300,10 +301,10 @@ fn has_broker(seen: &Observed, id: NodeId) -> bool {
 /// Names the brokers with replicas that nothing will start.
 fn brokers_without_pool(seen: &Observed) -> Option<String> {
     let metadata = seen.metadata.as_ref()?;
-    let holders = metadata
-        .brokers
-        .iter()
-        .filter(|(_, it)| it.is_registered && it.is_fenced && it.replicas > 0);
+    // A forced scale-down has unregistered its brokers.
+    let is_missed = |it: &Broker| it.is_registered || it.offline_partition.is_some();
+    let holders =
+        metadata.brokers.iter().filter(|(_, it)| is_missed(it) && it.is_fenced && it.replicas > 0);
     let abandoned = join(holders.map(|(id, _)| id).filter(|id| !has_broker(seen, **id)));
     (!abandoned.is_empty()).then(|| {
         format!(
@@ -337,6 +338,7 @@ fn own_warnings(seen: &Observed) -> Vec<Warning> {
     let mut warnings: Vec<Warning> = versions::warning(seen).into_iter().collect();
     warnings.extend(limits::full_queue(seen));
     warnings.extend(auto_fill::warning(seen));
+    warnings.extend(auto_fill::reused_ids(seen));
     warnings.extend(erasure::warning(seen));
     warnings.extend(erasure::empty_broker(seen));
     warnings.extend(settings::invalid(seen));

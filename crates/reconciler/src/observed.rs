@@ -80,6 +80,8 @@ pub struct Observed {
     pub balancer_pod: BalancerPod,
     /// The percentage of its data that the running execution has moved. `None`: the balancer does not say.
     pub moved_percent: Option<u8>,
+    /// What that execution waits for, in the balancer's words.
+    pub moves_wait: Option<String>,
     /// What the active controller says. `None`: none responds.
     pub metadata: Option<Metadata>,
     /// The results for [`stop_questions`](crate::stop_questions): whether these brokers may stop together, and each voter among

@@ -85,6 +85,8 @@ pub enum Reason {
     CordoningUnavailable,
     /// Somebody else has cordoned brokers.
     ForeignCordon,
+    /// The balancer may still take brokers for removed.
+    BrokersNotAdded,
     /// Nodes belong to no pool.
     NodesWithoutPool,
     /// Somebody has deleted claims that a pod still uses.

@@ -167,10 +167,12 @@ fn running(seen: &Observed, entry: &QueuedRebalance) -> (Reason, String) {
         return (Reason::WaitingForBroker, why);
     }
     let progress = seen.moved_percent.map(|it| format!(" It has moved {it} % of the data."));
-    (
-        Reason::MovingReplicas,
-        format!("The balancer moves replicas.{}", progress.unwrap_or_default()),
-    )
+    let progress = progress.unwrap_or_default();
+    let message = match &seen.moves_wait {
+        Some(why) => format!("The balancer has the task.{progress} {why}"),
+        None => format!("The balancer moves replicas.{progress}"),
+    };
+    (Reason::MovingReplicas, message)
 }
 
 /// Why moves of a running rebalance may wait.

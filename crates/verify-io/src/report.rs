@@ -1,6 +1,6 @@
 //! Describes what a comparison found.
 
-use crate::{Checked, Target};
+use crate::{Checked, Target, wrong_copies};
 use quorate_base::NodeId;
 use quorate_verify::{Difference, Held, Kind};
 use serde_json::{Value, json as object};
@@ -23,7 +23,7 @@ pub fn text(target: &Target, checked: &Checked) -> String {
             let role = if target.leader == Some(*replica) { " (leader)" } else { "" };
             let _ = writeln!(out, "  broker {replica}{role}: {}", held_text(held));
         }
-        let _ = writeln!(out, "  {}", effect(it, target.leader));
+        let _ = writeln!(out, "  {}", effect(it, target, checked));
     }
     if checked.more > 0 {
         let _ = writeln!(out, "{target}: and {} more differences", checked.more);
@@ -95,7 +95,7 @@ fn held_text(held: &Held) -> String {
 }
 
 /// The effect on readers of the topic.
-fn effect(it: &Difference, leader: Option<NodeId>) -> String {
+fn effect(it: &Difference, target: &Target, checked: &Checked) -> String {
     let odd = it.odd();
     let has = |held: Held| it.copies.values().any(|it| *it == held);
     let seen = match it.kind() {
@@ -112,20 +112,36 @@ fn effect(it: &Difference, leader: Option<NodeId>) -> String {
                 .to_owned();
         }
     };
-    match leader {
+    // Followers take over the first offset of their leader.
+    let starts_later =
+        |id: &NodeId| checked.log_starts.get(id).is_some_and(|start| *start > it.first);
+    let then = match it.kind() == Kind::Missing && odd.iter().any(starts_later) {
+        true => {
+            ". All replicas then delete them for good, so that must not happen, not even by a preferred election"
+        }
+        false => "",
+    };
+    match target.leader {
         _ if odd.is_empty() => {
             "what consumers get depends on which of these brokers leads the partition".to_owned()
         }
         _ if odd.len() == it.copies.len() => {
             format!("consumers {seen} if they read from {}", brokers(odd))
         }
-        Some(leader) if odd.contains(&leader) => format!(
-            "consumers {seen} now, because broker {leader} leads the partition: let another replica lead first"
-        ),
-        _ if odd.len() > 1 => {
-            format!("consumers {seen} as soon as one of {} leads the partition", brokers(odd))
+        Some(leader) if odd.contains(&leader) => {
+            let advice = match wrong_copies(target, checked) {
+                Ok(wrong) => {
+                    let good = target.replicas.iter().copied().filter(|id| !wrong.contains(id));
+                    format!("let a good replica lead first ({})", brokers(good))
+                }
+                Err(why) => format!("another leader could lose records, because {why}"),
+            };
+            format!("consumers {seen} now, because broker {leader} leads the partition: {advice}")
         }
-        _ => format!("consumers {seen} as soon as {} leads the partition", brokers(odd)),
+        _ if odd.len() > 1 => {
+            format!("consumers {seen} as soon as one of {} leads the partition{then}", brokers(odd))
+        }
+        _ => format!("consumers {seen} as soon as {} leads the partition{then}", brokers(odd)),
     }
 }
 
@@ -197,6 +213,32 @@ mod tests {
         let other = Held::Records { version: 1, epoch: 4 };
         let text = report(NodeId(3), [good.clone(), good, other]);
         assert!(text.contains("broker 3 has other records than the majority"), "{text}");
-        assert!(text.contains("let another replica lead first"), "{text}");
+        assert!(text.contains("let a good replica lead first (brokers 1 and 2)"), "{text}");
+    }
+
+    #[test]
+    fn no_election_is_advised_if_each_copy_is_wrong_somewhere() {
+        let target = Target {
+            topic: "orders".to_owned(),
+            topic_id: quorate_base::Uuid::ZERO,
+            partition: 3,
+            leader: Some(NodeId(1)),
+            replicas: vec![NodeId(1), NodeId(2)],
+            cleanup: Cleanup::Delete,
+        };
+        let good = || Held::Records { version: 0, epoch: 4 };
+        let at = |first, copies: [Held; 2]| Difference {
+            first,
+            last: first,
+            copies: (1..).map(NodeId).zip(copies).collect(),
+        };
+        let damaged = Held::Damaged("checksum".to_owned());
+        let differences = vec![at(0, [good(), Held::Nothing]), at(7, [damaged, good()])];
+        let log_starts = [(NodeId(1), 0), (NodeId(2), 1)].into();
+        let text = text(&target, &Checked { differences, log_starts, ..Default::default() });
+        assert!(
+            text.contains("could lose records") && text.contains("delete them for good"),
+            "{text}"
+        );
     }
 }

@@ -19,6 +19,10 @@ pub fn wrong_copies(target: &Target, checked: &Checked) -> Result<BTreeSet<NodeI
              when all replicas begin at the same offset"
         ));
     }
+    let stuck = checked.stuck.len();
+    if stuck > 1 && stuck + 1 == target.replicas.len() && checked.differences.is_empty() {
+        return Err("all its followers get no more records, so the fault is probably at the leader. Their logs say why".to_owned());
+    }
     let mut wrong = checked.more_odd.clone();
     wrong.extend(checked.stuck.keys());
     for it in &checked.differences {
@@ -117,6 +121,23 @@ mod tests {
         let mut checked = Checked { stuck, ..Default::default() };
         checked.doubt_stuck(&[NodeId(2)].into());
         assert!(checked.stuck.keys().eq(&[NodeId(1)]) && checked.unfinished.len() == 1);
+    }
+
+    #[test]
+    fn leader_that_serves_no_follower_costs_them_no_copy() {
+        let target = Target {
+            topic: "orders".to_owned(),
+            topic_id: Uuid::ZERO,
+            partition: 0,
+            leader: Some(NodeId(1)),
+            replicas: NodeId::list(&[1, 2, 3]),
+            cleanup: Cleanup::Delete,
+        };
+        let is_repaired = |ids: &[i32]| {
+            let stuck = ids.iter().map(|id| (NodeId(*id), String::new())).collect();
+            wrong_copies(&target, &Checked { stuck, ..Default::default() }).is_ok()
+        };
+        assert_eq!([is_repaired(&[2]), is_repaired(&[2, 3])], [true, false]);
     }
 
     #[test]

@@ -221,8 +221,14 @@ fn broker_that_cannot_replicate_keeps_its_copy() {
     partitions[0].leader = Some(NodeId(1));
     partitions.iter_mut().for_each(|it| it.isr.retain(|id| *id != NodeId(4)));
     input.min_in_sync.insert("a".to_owned(), 1);
-    let Err(Refused::Impossible { why }) = rebuild(input, 0, &[4]) else { panic!() };
-    assert!(why.contains("broker 4 is in sync with no other broker"), "{why}");
+    let Err(Refused::Impossible { why }) = rebuild(input.clone(), 0, &[4]) else { panic!() };
+    assert!(why.contains("broker 4 is in sync with broker 1 nowhere"), "{why}");
+
+    // It follows broker 2, but the leader may refuse it.
+    input.state.topics.get_mut(TOPIC).unwrap().partitions[0].isr = [2, 4].map(NodeId).to_vec();
+    assert!(rebuild(input.clone(), 0, &[4]).is_ok());
+    input.state.topics.get_mut("a").unwrap().partitions[2].leader = Some(NodeId(1));
+    assert!(rebuild(input, 0, &[4]).is_err());
 }
 
 #[test]

@@ -41,9 +41,7 @@ pub fn command() -> Command {
 
 /// Runs `quorate elect`.
 pub fn run(parsed: &Parsed) -> Result<(), Failure> {
-    let lost = parsed.values("lost-brokers").flat_map(|list| list.split(','));
-    let lost: Option<Vec<NodeId>> = lost.map(|id| id.trim().parse().ok()).collect();
-    let lost = lost.ok_or_else(|| Failure::usage("--lost-brokers takes broker ids: 11,12"))?;
+    let lost = Vec::from_iter(parsed.brokers("lost-brokers")?);
     let executes = parsed.has("execute");
     let (mut cluster, targets) = connect(parsed)?;
     let (mut chosen, mut blocked) = (Vec::new(), 0);

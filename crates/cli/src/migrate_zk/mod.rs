@@ -57,9 +57,11 @@ pub fn command() -> Command {
                         .requires("rollback"),
                     flag(
                         "accept-loss",
-                        "Roll back although the controllers or a broker are lost. Changes that have not reached ZooKeeper are lost",
+                        "Roll back although the controllers are lost. Changes that have not reached ZooKeeper are lost",
                     )
                     .requires("rollback"),
+                    crate::args::repeated("lost-brokers", "ID,...", "Roll back without these brokers, which are stopped for good")
+                        .requires("rollback"),
                 ])
                 .after_help("Exit codes: 0 the phase is reached or the rollback is done, 1 failed, 2 wrong usage, 3 the rollback is refused"),
         )

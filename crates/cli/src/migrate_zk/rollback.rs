@@ -18,7 +18,8 @@ const PAUSE: Duration = Duration::from_millis(500);
 
 /// Runs the command; ends when the cluster is back on ZooKeeper, or cannot go back.
 pub fn run(args: &Parsed) -> Result<(), Failure> {
-    let (started, mut rollback) = (Instant::now(), Rollback::new(args.has("accept-loss")));
+    let (started, lost) = (Instant::now(), args.brokers("lost-brokers")?);
+    let mut rollback = Rollback::new(args.has("accept-loss")).without_brokers(lost);
     let (mut screen, mut known) = (Screen::default(), BTreeSet::new());
     let executes = args.has("execute");
     let mut cluster = ObservedCluster::read(args, Some(&mut known))?;

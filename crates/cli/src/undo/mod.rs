@@ -96,8 +96,9 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
             )));
         }
         return Err(Failure::failed(format!(
-            "the change at {word} cannot be undone: it has only what the cluster decides itself, such as leaders of partitions \
-             and registrations. kafka-leader-election.sh elects the preferred leaders again"
+            "the change at {word} cannot be undone: it has only what the cluster decides itself, such as leaders of partitions, \
+             ends of reassignments, and registrations. To undo a reassignment, name its beginning, which is an earlier entry of quorate history. \
+             kafka-leader-election.sh elects the preferred leaders again"
         )));
     }
     // A rule or a missing permission must not stop it halfway.

@@ -13,6 +13,10 @@ use std::collections::BTreeMap;
 
 type Values = BTreeMap<Str, Str>;
 
+/// Kafka accepts less, but an entry of the time index needs 12 bytes, and the header of a record 14.
+const USABLE_SIZES: [(&str, i64); 2] =
+    [("segment.index.bytes", 12), ("internal.segment.bytes", 14)];
+
 /// The input of the checks in addition to the values.
 pub struct Context<'a> {
     /// The file's settings.
@@ -142,6 +146,16 @@ fn check_topic(context: &Context<'_>, before: &Values, after: &Values) -> Result
         return invalid_config(format!(
             "conflict topic config setting min.compaction.lag.ms ({least}) > \
              max.compaction.lag.ms ({most})"
+        ));
+    }
+    let is_too_small = |(name, least): &&(&str, i64)| {
+        after.contains_key(*name)
+            && after.get(*name) != before.get(*name)
+            && values.number(name) < *least
+    };
+    if let Some((name, least)) = USABLE_SIZES.iter().find(is_too_small) {
+        return invalid_config(format!(
+            "{name} must be at least {least}. With less, brokers cannot create the log, and fail for other topics too."
         ));
     }
     if context.image.is_migrating()

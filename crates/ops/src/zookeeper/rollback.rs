@@ -45,6 +45,8 @@ pub enum RollbackStep {
 pub struct Rollback {
     /// The operator continues without evidence that ZooKeeper has everything.
     accepts_loss: bool,
+    /// The brokers that the operator has given up. That does not allow a loss of metadata.
+    lost_brokers: BTreeSet<NodeId>,
     /// The brokers with replicas that have not run since this command began. `None` before the first step.
     away: Option<BTreeSet<NodeId>>,
     /// The last comparison, if it found no lasting difference.
@@ -72,6 +74,11 @@ impl Rollback {
     /// Starts without any evidence.
     pub fn new(accepts_loss: bool) -> Rollback {
         Rollback { accepts_loss, ..Rollback::default() }
+    }
+
+    /// Goes back without these brokers, unless they run.
+    pub fn without_brokers(self, lost_brokers: BTreeSet<NodeId>) -> Rollback {
+        Rollback { lost_brokers, ..self }
     }
 
     /// ZooKeeper did not respond for a while. A quorum keeps committing then, so neither the last comparison nor the next one counts.
@@ -223,7 +230,7 @@ impl Rollback {
                 list(&in_kraft_mode)
             ));
         }
-        brokers_that_are_away(it, findings, self.accepts_loss);
+        brokers_that_are_away(it, findings, &self.lost_brokers);
         if self.had_outage && !self.accepts_loss {
             findings.add(
                 Wait,
@@ -315,14 +322,20 @@ impl Rollback {
     /// The next broker may restart when the others have caught up. A lost one never does. One that stops later is probably restarting.
     fn work_in_progress(&self, it: &Observation<'_>, findings: &mut Findings) {
         let away = self.away.clone().unwrap_or_default();
-        let text = match self.accepts_loss {
-            true => "it has replicas, and does not run. The rollback goes on without it",
-            false => {
-                "it has replicas, and does not run. If it is lost for good, run this command again with --accept-loss"
-            }
-        };
-        away.iter().for_each(|id| findings.add(Warning, &format!("broker {id}"), text));
-        let lost = if self.accepts_loss { away } else { BTreeSet::new() };
+        for id in &away {
+            let next = match self.lost_brokers.contains(id) {
+                true => "The rollback goes on without it".to_owned(),
+                false => format!(
+                    "If it is lost for good, run this command again with --lost-brokers {id}"
+                ),
+            };
+            findings.add(
+                Warning,
+                &format!("broker {id}"),
+                format!("it has replicas, and does not run. {next}"),
+            );
+        }
+        let lost = &away & &self.lost_brokers;
         znode_rules::work_without(it, &lost, findings);
     }
 
@@ -414,7 +427,7 @@ fn holders(it: &Observation<'_>) -> BTreeSet<NodeId> {
 }
 
 /// A broker that is just restarting cannot finish that without the quorum.
-fn brokers_that_are_away(it: &Observation<'_>, findings: &mut Findings, accepts_loss: bool) {
+fn brokers_that_are_away(it: &Observation<'_>, findings: &mut Findings, lost: &BTreeSet<NodeId>) {
     let Some(image) = it.image().filter(|_| it.kraft_controller().is_some()) else { return };
     let holders = holders(it);
     // ZooKeeper's controller does not know which topics the quorum has deleted, and a broker in ZooKeeper mode keeps their folders.
@@ -428,8 +441,12 @@ fn brokers_that_are_away(it: &Observation<'_>, findings: &mut Findings, accepts_
             image.cluster.broker(id).is_some_and(|it| it.is_migrating_zk_broker && !it.fenced);
         if !is_back || !it.zookeeper.brokers.contains_key(&id) {
             let text = "it has replicas, and does not run in ZooKeeper mode yet. Start it with the settings of the migration. \
-                        To go back without it, make sure that it is stopped, and add --accept-loss";
-            findings.add(if accepts_loss { Warning } else { Wait }, &format!("broker {id}"), text);
+                        To go back without it, make sure that it is stopped, and name it in --lost-brokers";
+            findings.add(
+                if lost.contains(&id) { Warning } else { Wait },
+                &format!("broker {id}"),
+                text,
+            );
         }
     }
 }

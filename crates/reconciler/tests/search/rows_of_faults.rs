@@ -164,6 +164,13 @@ fn row_11_rebalance_continues_while_kafka_is_not_ready() {
 }
 
 #[test]
+fn status_says_what_the_moves_wait_for() {
+    let mut world = started(&[DRAIN]);
+    world.when(|it| it.truth.moves_wait = Some("Kafka has no coordinator.".to_owned()));
+    says(&world.status(DRAIN).message, "Kafka has no coordinator.");
+}
+
+#[test]
 fn row_12_unknown_brokers_are_named() {
     for mode in [Mode::RemoveBrokers, Mode::AddBrokers] {
         let mut world = started(&[]);

@@ -5,7 +5,7 @@ use crate::world::UserAction::{Reconfigure, ScaleDown, ScaleUp, Stop};
 use crate::world::{AUTO, FILL, POOL, Scenario, World, pool};
 use crate::{CRASH, LATE, NONE, is_correct, with};
 use quorate_base::NodeId;
-use quorate_reconciler::{AutoRebalanceStatus, Change, Reason};
+use quorate_reconciler::{AutoRebalanceStatus, Broker, Change, Mode, Reason};
 
 const NEW: NodeId = NodeId(3);
 
@@ -27,6 +27,30 @@ fn operator_fills_new_brokers_itself() {
     is_correct(automatic(with(&[], &[ScaleUp], CRASH)));
     is_correct(automatic(with(&[], &[ScaleUp], LATE)));
     is_correct(automatic(with(&[], &[ScaleUp, ScaleDown], NONE)));
+}
+
+#[test]
+fn reused_id_is_named_until_a_rebalance_adds_it() {
+    let mut world = started(&[]);
+    world.truth.spec.disk_drain = Some("disks".to_owned());
+    world.broker(NodeId(2)).replicas = 0;
+    world.after(ScaleDown);
+    let is_named =
+        |it: &World| it.kafka().warnings.iter().any(|it| it.reason == Reason::BrokersNotAdded);
+    assert!(!is_named(&world));
+    world.when(|it| it.pool(POOL).replicas = 3);
+    assert!(is_named(&world));
+    world.create("add", Mode::AddBrokers, &[2]);
+    assert!(!is_named(&world));
+}
+
+#[test]
+fn offline_partitions_of_a_forced_scale_down_are_named() {
+    let mut world = started(&[]);
+    let offline_partition = Some("t-0".to_owned());
+    let gone = Broker { is_fenced: true, replicas: 1, offline_partition, ..Broker::default() };
+    world.when(|it| drop(it.metadata().brokers.insert(NodeId(7), gone)));
+    says(&world.kafka().message, "Brokers [7] have replicas, but no pod");
 }
 
 #[test]

@@ -284,7 +284,12 @@ impl World {
         let nodes = BTreeSet::from_iter(truth.nodes());
         let has_ended = |state| matches!(state, RebalanceState::Ready | RebalanceState::Stopped);
         // The user decides about these.
-        let is_harmless = |reason| matches!(reason, Reason::ClaimsDeleted | Reason::ForeignCordon);
+        let is_harmless = |reason| {
+            matches!(
+                reason,
+                Reason::ClaimsDeleted | Reason::ForeignCordon | Reason::BrokersNotAdded
+            )
+        };
         let is_as_wanted = truth.is_in_charge()
             && truth.kafka.as_ref().is_some_and(|it| {
                 it.is_ready && it.warnings.iter().all(|it| is_harmless(it.reason))
