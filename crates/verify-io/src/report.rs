@@ -1,6 +1,6 @@
 //! Describes what a comparison found.
 
-use crate::{Checked, Target, wrong_copies};
+use crate::{Checked, Target, check_deletions, wrong_copies};
 use quorate_base::NodeId;
 use quorate_verify::{Difference, Held, Kind};
 use serde_json::{Value, json as object};
@@ -129,12 +129,12 @@ fn effect(it: &Difference, target: &Target, checked: &Checked) -> String {
             format!("consumers {seen} if they read from {}", brokers(odd))
         }
         Some(leader) if odd.contains(&leader) => {
-            let advice = match wrong_copies(target, checked) {
+            let advice = match check_deletions(checked).and(wrong_copies(target, checked)) {
                 Ok(wrong) => {
                     let good = target.replicas.iter().copied().filter(|id| !wrong.contains(id));
                     format!("let a good replica lead first ({})", brokers(good))
                 }
-                Err(why) => format!("another leader could lose records, because {why}"),
+                Err(why) => format!("another leader could make it worse, because {why}"),
             };
             format!("consumers {seen} now, because broker {leader} leads the partition: {advice}")
         }
@@ -237,7 +237,7 @@ mod tests {
         let log_starts = [(NodeId(1), 0), (NodeId(2), 1)].into();
         let text = text(&target, &Checked { differences, log_starts, ..Default::default() });
         assert!(
-            text.contains("could lose records") && text.contains("delete them for good"),
+            text.contains("could make it worse") && text.contains("delete them for good"),
             "{text}"
         );
     }

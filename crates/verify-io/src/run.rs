@@ -13,6 +13,8 @@ use std::time::{Duration, Instant};
 /// How long a replica may fail until the others are compared without it. Brokers that restart take longer, and then the
 /// command says so.
 const PATIENCE: Duration = Duration::from_secs(10);
+/// How long a follower may get no records. A throttled one gets some once in Kafka's quota window of 11 s.
+const FOLLOWER_PATIENCE: Duration = Duration::from_secs(15);
 /// How long a broker may return nothing below its high watermark until the records count as missing.
 const EMPTY_PATIENCE: Duration = Duration::from_secs(2);
 /// After this many timeouts in one partition, the others are compared without the broker.
@@ -332,7 +334,7 @@ impl<'a> Run<'a> {
             let late: Vec<NodeId> = behind.iter().chain(&waiting).map(|(id, _)| **id).collect();
             let lags = &mut self.checker.lags;
             let is_patient = late.iter().any(|id| lags.get(id).is_none_or(|it| it.1 < LAGS_MAX));
-            let patience = if is_patient { PATIENCE } else { SHORT_PATIENCE };
+            let patience = if is_patient { FOLLOWER_PATIENCE } else { SHORT_PATIENCE };
             if !late.is_empty() && started.elapsed() < patience {
                 std::thread::sleep(RETRY_PAUSE);
                 continue;

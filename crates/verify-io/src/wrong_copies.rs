@@ -3,7 +3,7 @@
 use crate::report::{brokers, offsets};
 use crate::{Checked, Target};
 use quorate_base::NodeId;
-use quorate_verify::{Cleanup, Held, Kind};
+use quorate_verify::{Cleanup, Difference, Held, Kind};
 use std::collections::BTreeSet;
 
 /// The copies to replace. Fails unless another one is known to be good everywhere.
@@ -62,6 +62,24 @@ pub fn wrong_copies(target: &Target, checked: &Checked) -> Result<BTreeSet<NodeI
     Ok(wrong)
 }
 
+/// Fails if the minority may be right: it lacks records of a compacted topic, and the others may have missed their deletion.
+pub fn check_deletions(checked: &Checked) -> Result<(), String> {
+    let lacking = |it: &Difference| {
+        Vec::from_iter(
+            it.odd().into_iter().filter(|id| it.copies.get(id) == Some(&Held::Compacted)),
+        )
+    };
+    let Some(it) = checked.differences.iter().find(|it| !lacking(it).is_empty()) else {
+        return Ok(());
+    };
+    Err(format!(
+        "{} may have lost the records at {}, or be the only one that has deleted them. If no other replica was ever down or behind for \
+         longer than delete.retention.ms, repair it with --trust-majority. Otherwise write those keys again, with the right values or as deletions",
+        brokers(lacking(it)),
+        offsets(it)
+    ))
+}
+
 /// If the leader's copy is wrong, any good one may be elected, and all replicas get its first and last offset.
 fn check_election(
     target: &Target,
@@ -89,7 +107,6 @@ fn check_election(
 mod tests {
     use super::*;
     use quorate_base::Uuid;
-    use quorate_verify::Difference;
 
     fn judge(copies: &[&[Held]]) -> Result<Vec<i32>, String> {
         judge_with(copies, &[])
@@ -138,6 +155,17 @@ mod tests {
             wrong_copies(&target, &Checked { stuck, ..Default::default() }).is_ok()
         };
         assert_eq!([is_repaired(&[2]), is_repaired(&[2, 3])], [true, false]);
+    }
+
+    #[test]
+    fn majority_may_have_missed_a_deletion() {
+        let is_clear = |odd: Held| {
+            let good = || Held::Records { version: 0, epoch: 1 };
+            let copies = (1..).map(NodeId).zip([odd, good(), good()]).collect();
+            let differences = vec![Difference { first: 0, last: 0, copies }];
+            check_deletions(&Checked { differences, ..Default::default() }).is_ok()
+        };
+        assert_eq!([Held::Compacted, Held::Nothing].map(is_clear), [false, true]);
     }
 
     #[test]

@@ -107,7 +107,9 @@ impl Difference {
 
     /// Whether the same replicas are wrong in the same way.
     fn is_like(&self, other: &Difference) -> bool {
+        let is_compacted = |it: &Difference| it.copies.values().any(|it| *it == Held::Compacted);
         self.kind() == other.kind()
+            && is_compacted(self) == is_compacted(other)
             && self.copies.keys().eq(other.copies.keys())
             && self.odd() == other.odd()
             && self.is_decided() == other.is_decided()

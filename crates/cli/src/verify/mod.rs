@@ -57,6 +57,8 @@ pub fn command() -> Command {
             flag("repair", "Show how the balancer would rebuild bad replicas from good ones")
                 .conflicts_with_all(["json", "sample", "since", "resume"]),
             flag("execute", "Repair them. A balancer must be running").requires("repair"),
+            flag("trust-majority", "Also repair a replica that lacks keys of a compacted topic. Only if no other one can have missed their deletion")
+                .requires("repair"),
             flag("move-back", "New copies move from the spare broker back to the old one")
                 .requires("repair"),
         ])
@@ -175,6 +177,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
         let megabytes = parsed.value("rate").map(|_| rate);
         let repair = Repair {
             returns: parsed.has("move-back"),
+            trusts_majority: parsed.has("trust-majority"),
             executes: parsed.has("execute"),
             bytes_per_second: megabytes.map(|it| (it * 1e6) as u64),
         };

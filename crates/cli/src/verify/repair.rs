@@ -8,12 +8,14 @@ use quorate_client::Options;
 use quorate_operations::{MoveLimits, Parameters};
 use quorate_verify::Kind;
 use quorate_verify_io::report::{brokers, offsets};
-use quorate_verify_io::{Checked, Target, wrong_copies};
+use quorate_verify_io::{Checked, Target, check_deletions, wrong_copies};
 
 /// What the user wants.
 pub struct Repair {
     /// The copies return from the spare brokers.
     pub returns: bool,
+    /// No replica has missed a deletion, so a minority that lacks keys has lost them.
+    pub trusts_majority: bool,
     /// Do it. Otherwise it is only shown.
     pub executes: bool,
     /// The maximum rate of each broker for the repair.
@@ -38,7 +40,9 @@ impl Repair {
             let same = same.ok_or_else(|| {
                 "it has changed since it was compared. Repeat the command".to_owned()
             });
-            match same.and_then(|it| wrong_copies(it, checked)) {
+            let deletions = if self.trusts_majority { Ok(()) } else { check_deletions(checked) };
+            let wrong = same.and_then(|it| wrong_copies(it, checked));
+            match wrong.and_then(|wrong| deletions.map(|()| wrong)) {
                 Ok(wrong) => {
                     repaired.push((target, checked, wrong.clone()));
                     replicas.extend(wrong.into_iter().map(|broker| WrongReplica {
