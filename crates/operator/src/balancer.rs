@@ -7,7 +7,9 @@ use hyper::Request;
 use hyper::client::conn::http1::handshake;
 use hyper_util::rt::TokioIo;
 use quorate_client::Yielding;
-use quorate_reconciler::{BalancerState, RebalanceRequest, Response, TaskId, TaskStatus};
+use quorate_reconciler::{
+    BalancerState, Phase, Queue, RebalanceRequest, Response, TaskId, TaskStatus,
+};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -47,8 +49,14 @@ pub fn refusing_epoch(why: &str) -> Option<u32> {
     u32::try_from(fence >> 32).ok()
 }
 
+/// How long a pass waits for [`tasks`]. Without work for the balancer, one that hangs must not delay the nodes.
+pub fn patience(queue: &Queue) -> Duration {
+    let is_idle = queue.rebalances.iter().all(|it| matches!(it.phase, Phase::Ended(_)));
+    if is_idle { Duration::from_secs(1) } else { TIMEOUT }
+}
+
 /// The state of these tasks.
-pub async fn tasks(balancer: Option<&Balancer>, ids: &[TaskId]) -> BalancerState {
+pub async fn tasks(balancer: Option<&Balancer>, ids: &[TaskId], limit: Duration) -> BalancerState {
     let unavailable = BalancerState::Unavailable;
     let Some(balancer) = balancer else {
         return unavailable("no pod of the balancer has an address".to_owned());
@@ -60,7 +68,7 @@ pub async fn tasks(balancer: Option<&Balancer>, ids: &[TaskId]) -> BalancerState
         // Without a result, the response to a single failed task would be an error.
         _ => format!("user_tasks?json=true&user_task_ids={list}"),
     };
-    let reply = match send(balancer, "GET", &path, TIMEOUT).await {
+    let reply = match send(balancer, "GET", &path, limit).await {
         Ok(reply) if reply.status == 200 => reply,
         Ok(reply) => return unavailable(message(&reply)),
         Err(why) => return unavailable(why),
@@ -210,5 +218,10 @@ mod tests {
         let state = |body| states_of_tasks(&Reply { status: 200, task: None, body });
         assert!(matches!(state(Value::Null), BalancerState::Unavailable(_)));
         assert!(matches!(state(json!({ "userTasks": [] })), BalancerState::Tasks(_)));
+    }
+
+    #[test]
+    fn idle_balancer_gets_little_time() {
+        assert!(patience(&Queue::default()) < TIMEOUT / 5);
     }
 }

@@ -176,6 +176,11 @@ impl RunningKafka {
             brokers,
             quorum: self.controllers(),
             level: image.metadata_version().level(),
+            features: image
+                .features
+                .iter()
+                .map(|(name, level)| (name.to_string(), level))
+                .collect(),
             settings: settings.map(|(name, value)| (name.to_string(), value.to_string())).collect(),
             reassigning: topics.reassigning().take(REASSIGNMENTS_MAX).filter_map(name).collect(),
             empty_broker: check_no_empty_broker(image).err(),

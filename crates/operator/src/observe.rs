@@ -337,7 +337,8 @@ async fn processes(
     seen.balancer = if snapshot.pods.has_balancer
         || snapshot.kafka.data["spec"].get("cruiseControl").is_some()
     {
-        balancer::tasks(snapshot.balancer.as_ref(), &tasks(&seen.queue)).await
+        let limit = balancer::patience(&seen.queue);
+        balancer::tasks(snapshot.balancer.as_ref(), &tasks(&seen.queue), limit).await
     } else {
         BalancerState::Unavailable(
             "the cluster has none. Add spec.cruiseControl to the Kafka resource".to_owned(),

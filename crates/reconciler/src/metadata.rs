@@ -12,6 +12,8 @@ pub struct Metadata {
     pub quorum: Quorum,
     /// The level of `metadata.version`.
     pub level: i16,
+    /// The levels of all features, by name.
+    pub features: BTreeMap<String, i16>,
     /// The dynamic settings of all brokers.
     pub settings: BTreeMap<String, String>,
     /// Some of the partitions that are being reassigned.

@@ -119,6 +119,11 @@ pub fn plan_topics(
         }
         let name = name_of(resource);
         let owner = rivals.get(&name).and_then(|it| it.first()).map_or(resource, |it| *it);
+        // A resource that is still bound to another topic may name this one.
+        let wants_it =
+            |it: &&KafkaTopic| !it.is_unmanaged && !it.entity.is_deleted && it.topic == name;
+        let heir = resource.entity.is_deleted.then(|| resources.iter().find(wants_it)).flatten();
+        let owner = heir.unwrap_or(owner);
         let first = resource.entity.first_step(kafka.err());
         first.unwrap_or_else(|| managed(resource, &name, &owner.entity, existing(&name)))
     };
@@ -389,6 +394,14 @@ mod tests {
             plan_topics(&topic, Ok(&kafka())),
             [Step::Send(vec![TopicRequest::Delete(id(1))])]
         );
+    }
+
+    #[test]
+    fn topic_stays_if_a_resource_with_another_claim_names_it() {
+        let (mut both, mut kafka) = ([resource("a", true), resource("b", true)], kafka());
+        kafka.insert("other".into(), kafka["t"].clone());
+        (both[0].entity.is_deleted, both[1].entity.claim) = (true, Some("other".into()));
+        assert_eq!(plan_topics(&both, Ok(&kafka))[0], Step::Release);
     }
 
     /// Every combination of flags of two resources for one topic.

@@ -5,7 +5,8 @@ use crate::observed::Observed;
 use crate::queue::Queue;
 use crate::reason::{Reason, Warning};
 use crate::restarts;
-use quorate_protocol::features::MetadataVersion;
+use quorate_protocol::features::{Feature, MetadataVersion};
+use quorate_protocol::releases::oldest_release;
 
 /// The newest metadata version of a release. `None`: the operator does not know the release.
 fn newest(release: &str) -> Option<MetadataVersion> {
@@ -15,6 +16,20 @@ fn newest(release: &str) -> Option<MetadataVersion> {
 /// The cluster's metadata version. `None`: Kafka does not respond.
 pub(crate) fn current(seen: &Observed) -> Option<MetadataVersion> {
     MetadataVersion::from_level(seen.metadata.as_ref()?.level)
+}
+
+/// The features that keep the brokers of a downgrade from registering, as `name=level`. The operator lowers only `metadata.version`.
+fn too_new(seen: &Observed, readable: MetadataVersion) -> Vec<String> {
+    let running = seen.queue.kafka_version.as_deref().and_then(newest);
+    let metadata = seen.metadata.iter().filter(|_| running.is_some_and(|it| it > readable));
+    let is_too_new = |(name, level): &(&String, &i16)| {
+        let feature = Feature::from_name(name).filter(|it| *it != Feature::MetadataVersion);
+        feature
+            .and_then(|it| newest(oldest_release([(it, **level)])))
+            .is_some_and(|it| it > readable)
+    };
+    let all = metadata.flat_map(|it| &it.features);
+    all.filter(is_too_new).map(|(name, level)| format!("{name}={level}")).collect()
 }
 
 /// Stores the release of the spec, if it can read the cluster's metadata.
@@ -27,7 +42,7 @@ pub(crate) fn accept(seen: &Observed, queue: &mut Queue) {
     let Some(readable) = newest(&seen.spec.version) else { return };
     // Without a look at the cluster, only an upgrade is safe.
     let needed = current(seen).or_else(|| newest(queue.kafka_version.as_ref()?));
-    if needed.is_none_or(|it| it <= readable) {
+    if needed.is_none_or(|it| it <= readable) && too_new(seen, readable).is_empty() {
         queue.kafka_version = Some(seen.spec.version.clone());
     }
 }
@@ -56,6 +71,14 @@ pub(crate) fn wanted(seen: &Observed) -> Result<MetadataVersion, Warning> {
                 current.name(),
                 wanted.name(),
                 current.release()
+            );
+            Err(Warning { reason: Reason::DowngradeRefused, message })
+        }
+        _ if let features @ [_, ..] = too_new(seen, readable).as_slice() => {
+            let message = format!(
+                "No node gets Kafka {release}, because its brokers do not support {}. Lower that with kafka-features.sh, or set \
+                 spec.kafka.version back.",
+                features.join(" and ")
             );
             Err(Warning { reason: Reason::DowngradeRefused, message })
         }

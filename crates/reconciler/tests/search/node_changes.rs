@@ -183,6 +183,19 @@ fn metadata_version_falls_before_the_first_restart() {
 }
 
 #[test]
+fn downgrade_waits_for_features_that_the_old_release_lacks() {
+    // The second cluster needs no lower metadata version.
+    for level in [29, 27] {
+        let mut world = at_release("4.2.0", level);
+        world.truth.spec.metadata_version = Some("4.1".to_owned());
+        world.metadata().features.insert("streams.version".to_owned(), 1);
+        assert!(world.when(|it| it.truth.spec.version = "4.1.1".to_owned()).is_only_status());
+        says(warning(&world.kafka().warnings, Reason::DowngradeRefused), "streams.version=1");
+        world.when(|it| it.metadata().features.clear()).at(&Change::RestartPod(NodeId(0)));
+    }
+}
+
+#[test]
 fn impossible_versions_change_nothing() {
     for (release, metadata, reason) in [
         ("4.3.1", None, Reason::DowngradeRefused),
