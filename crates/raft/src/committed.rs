@@ -5,7 +5,7 @@ use crate::handler::AsFollower;
 use crate::mutant::mutated;
 use crate::raft::{Cx, Raft};
 use crate::{Action, LogLevel};
-use quorate_base::{CommittedMark, NodeId, Offset, OffsetAndEpoch};
+use quorate_base::{CommittedMark, NodeId, Offset, OffsetAndEpoch, RESTORE_EPOCH_GAP};
 use std::time::Duration;
 
 /// The committed offset is saved at most this often, and after each change of the voters.
@@ -49,7 +49,7 @@ impl Raft {
         // A majority may have synced records that this disk has not. After a power cut, a mark above the synced end
         // would look like lost records.
         let synced = self.log.persisted();
-        let has_new_limits = self.copy_vote_limits();
+        let has_new_limits = self.copy_vote_limits() | self.note_unsaved_epoch();
         if synced > 0 && self.mark.voters.is_empty() {
             // From now on, an empty log means that the log was deleted, even if nothing is known to be committed yet.
             self.mark.voters = self.known_voter_keys();
@@ -80,6 +80,13 @@ impl Raft {
         self.mark.voters = self.known_voter_keys();
         self.save_committed_at = cx.now.time + SAVE_INTERVAL;
         cx.push(Action::SaveCommitted(self.mark.clone()));
+    }
+
+    /// A start takes a voter's log for a mix of files if its epoch is far above the saved one. A former voter saves no epochs, so the mark
+    /// must not name it as a voter then. Returns whether that has changed the mark.
+    fn note_unsaved_epoch(&mut self) -> bool {
+        let is_far = self.epoch.saturating_sub(self.persisted_election.epoch) >= RESTORE_EPOCH_GAP;
+        is_far && !self.is_voter() && self.mark.acknowledged.remove(&self.config.node_id).is_some()
     }
 
     /// Copies into the mark what must survive the deletion of the vote files. Returns whether that has changed.

@@ -322,6 +322,14 @@ impl AsFollower<'_> {
         if !follows || partition.leader_epoch != self.epoch {
             return;
         }
+        let is_other = self.match_quorum(partition) == QuorumMatch::Other;
+        let own = partition.current_voters.iter().find(|it| it.replica_id == partition.leader_id);
+        if is_other
+            && own.is_some_and(|it| (0..self.committed_floor()).contains(&it.log_end_offset))
+        {
+            // This is not the log that was compared. A new quorum has the same leader in the same epoch, and no call failed in between.
+            return self.peers_mut().failed(&call.to, cx.now.time);
+        }
         self.static_lists_mut().note_described(partition);
         self.note_own_directory(cx, partition);
         let named = named_voters(partition);
@@ -331,7 +339,6 @@ impl AsFollower<'_> {
             *self.request_voters_at_mut() = cx.now.time + ASK_AGAIN;
         }
         let before = self.known_directories.clone();
-        let is_other = self.match_quorum(partition) == QuorumMatch::Other;
         if (is_other || self.mark.voters.is_empty()) && !self.has_records_to_lose() {
             // An empty log belongs to no quorum yet. An earlier leader may have been that of another one.
             *self.known_directories_mut() = KnownVoters::default();

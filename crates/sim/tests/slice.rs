@@ -46,6 +46,16 @@ fn seeds_with_mistakes_that_once_failed_are_clean() {
 }
 
 #[test]
+fn observer_learns_no_directory_from_a_reformatted_leader() {
+    assert_passes_with_mistakes(912_867);
+}
+
+#[test]
+fn former_voter_starts_after_a_much_later_epoch() {
+    assert_passes_with_mistakes(926_650);
+}
+
+#[test]
 fn voter_that_was_just_added_keeps_its_log() {
     let outcome = run(&Options::draw(933).mistaken(Some(Mistake::PutsFirstDiskBack)), false);
     assert!(outcome.failure.is_none(), "{}", outcome.failure.expect("some").report);

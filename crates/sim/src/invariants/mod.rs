@@ -216,7 +216,10 @@ impl Invariants {
             self.votes.given((id, directory), state.epoch, voted.id);
         }
         self.epochs.promised(id, state.epoch);
-        self.sees_leader(host, state.epoch, state.leader);
+        // An observer saves its last promise again, also after it has copied the log of another quorum.
+        if status.is_none_or(|it| it.role != "observer" || it.epoch == state.epoch) {
+            self.sees_leader(host, state.epoch, state.leader);
+        }
     }
 
     fn sees_leader(&mut self, host: &Host, epoch: Epoch, leader: Option<NodeId>) {
