@@ -12,6 +12,8 @@ use std::path::{Path, PathBuf};
 
 /// Linux follows this many links in one path.
 const LINKS_MAX: usize = 40;
+/// A controller writes this file into its directories without the metadata log. It has the path of the one with the log.
+const LOG_ELSEWHERE: &str = "quorate.log-elsewhere";
 
 /// Call this before any other check of the directories: those would advise to format them, or to move the only log away.
 pub fn check(config: &StorageConfig) -> Result<(), Failure> {
@@ -46,14 +48,44 @@ pub fn check_none_hangs<'a>(dirs: impl IntoIterator<Item = &'a PathBuf>) -> Resu
     })
 }
 
-/// Refuses the folder of a log. It looks unformatted, so `format` would begin an empty quorum in it.
-fn check_not_the_log(dir: &Path) -> Result<(), Failure> {
+/// For a start. `format` makes all of a node's directories alike, so static voters would begin an empty quorum in any of them. This
+/// refuses a directory that was not the one with the log before, and marks the node's other directories.
+pub fn keep_metadata_dir(config: &StorageConfig) -> Result<(), Failure> {
+    let (own, mark) = (&config.metadata_dir, config.metadata_dir.join(LOG_ELSEWHERE));
+    match std::fs::read_to_string(&mark) {
+        // Without the mark, a later loss of this log is reported like any other.
+        Ok(_) if has_log_files(&own.join(METADATA_DIR)) => drop(std::fs::remove_file(&mark)),
+        Ok(former) => {
+            return Err(Failure::usage(format!(
+                "{} has no metadata log. This node has kept that in {}. Name that directory in metadata.log.dir again, or move the log here with \
+                 its quorate.* files. Only if it is lost for good, delete {}, and see \"A disk is lost\" in docs/guide/drills.md",
+                own.display(),
+                former.trim(),
+                mark.display()
+            )));
+        }
+        Err(_) => {}
+    }
+    let is_formatted = |dir: &Path| dir.join(META_PROPERTIES).exists();
+    let others =
+        config.log_dirs.iter().filter(|it| *it != own && is_formatted(own) && is_formatted(it));
+    for dir in others.filter(|it| !has_log_files(&it.join(METADATA_DIR))) {
+        // A controller needs nothing else of that directory, so it may be read-only.
+        let _ = std::fs::write(dir.join(LOG_ELSEWHERE), format!("{}\n", own.display()));
+    }
+    Ok(())
+}
+
+fn has_log_files(dir: &Path) -> bool {
     let is_of_log = |name: &String| {
         parse_segment_file_name(name).is_some() || parse_snapshot_file_name(name).is_some()
     };
-    if dir.join(META_PROPERTIES).exists()
-        || !FileDisk.list(dir).is_ok_and(|it| it.iter().any(is_of_log))
-    {
+    FileDisk.list(dir).is_ok_and(|it| it.iter().any(is_of_log))
+}
+
+/// Refuses the folder of a log. It looks unformatted, so `format` would begin an empty quorum in it.
+fn check_not_the_log(dir: &Path) -> Result<(), Failure> {
+    if dir.join(META_PROPERTIES).exists() || !has_log_files(dir) {
         return Ok(());
     }
     Err(Failure::usage(format!(

@@ -58,6 +58,7 @@ fn check_and_run(parsed: &Parsed) -> Result<(), Failure> {
     // The start reports a wrong configuration.
     let storage = StorageConfig::from_properties(&properties).ok();
     storage.iter().try_for_each(crate::log_dirs::check_paths)?;
+    storage.iter().try_for_each(crate::log_dirs::keep_metadata_dir)?;
     let _lock = storage.map(|it| lock_log_folder(&it.metadata_dir)).transpose()?;
     match quorate_server::run::run(file, &overrides, properties, broker_check) {
         0 => Ok(()),

@@ -123,6 +123,20 @@ fn wrong_directories_and_settings_stop_the_start() {
 }
 
 #[test]
+fn static_voter_begins_no_quorum_in_its_other_directory() {
+    let node = Node::fixed(1);
+    let (file, real) = (node.file(), node.dir().with_file_name("metadata"));
+    let without = std::fs::read_to_string(&file).unwrap();
+    std::fs::write(&file, format!("{without}\nmetadata.log.dir={}\n", real.display())).unwrap();
+    let node = node.formatted(&[]);
+    let server = node.start();
+    server.await_active();
+    drop(server);
+    std::fs::write(&file, without).unwrap();
+    quorate(&["server", &file]).assert_err(2, &format!("has kept that in {}", real.display()));
+}
+
+#[test]
 fn two_directories_of_different_clusters_are_refused() {
     let (one, two) = (Node::standalone(1), Node::dynamic(1));
     let file = two.file();
