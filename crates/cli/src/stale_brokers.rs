@@ -66,7 +66,7 @@ pub fn without_copy(partitions: &[String]) -> String {
     format!(
         "WARNING: only stale or removed brokers are known to be in sync for {} partition(s): {}{}. Such a broker leads them if it \
          starts, and the others delete what it lacks. Before you start it, elect other leaders with quorate \
-         elect\n",
+         elect, and name it in --lost-brokers\n",
         partitions.len(),
         partitions[..partitions.len().min(NAMED)].join(", "),
         if partitions.len() > NAMED { ", ..." } else { "" }

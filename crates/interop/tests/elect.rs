@@ -50,14 +50,16 @@ fn replica_with_the_latest_records_leads() -> TestResult<()> {
     cluster.await_brokers()?;
 
     let line = ["--all-topic-partitions", "--execute"];
-    elect(&cluster, &line)?.ends_with(1, "broker(s) 1 may have more records")?;
+    elect(&cluster, &line)?.ends_with(1, "It leads as soon as it starts")?;
     let line = ["--lost-brokers", "1", line[0], line[1]];
     elect(&cluster, &line[..3])?
         .ends_with(0, "Nothing was changed")?
-        .says("broker 2 ends at offset 25")?
+        .says("and ends at offset 25")?
         .says("longer-0: broker 3 is the best leader")?
         .says("empty-0: broker 2 is the best leader")?;
     ensure!(cluster.topic(3, "longer")?.partitions[0].leader.is_none(), "the preview has elected");
+    elect(&cluster, &["--lost-brokers", "1", "--topic", "empty"])?
+        .ends_with(0, "2 other partition(s), such as behind-0")?;
     elect(&cluster, &line)?.ends_with(0, "3 partition(s) have a new leader")?;
     for (topic, replicas) in [("behind", [1, 2, 3]), ("longer", [2, 1, 3])] {
         cluster.await_topic(3, topic, "has its former order", DEADLINE, |it| {
@@ -71,6 +73,13 @@ fn replica_with_the_latest_records_leads() -> TestResult<()> {
         })?;
     }
     elect(&cluster, &line)?.ends_with(0, "3 partition(s) have a leader")?;
+
+    // Without a controller, nobody fences the dead leader.
+    cluster.controller.kill();
+    cluster.broker(3).kill();
+    let line =
+        ["elect", "-b", &cluster.brokers[&2].address(), "--lost-brokers", "3", "--topic", "behind"];
+    run_quorate(&line)?.ends_with(1, "broker 3 still counts as its leader")?;
     cluster.discard();
     Ok(())
 }

@@ -10,6 +10,7 @@ use quorate_protocol::messages::list_offsets_request::{ListOffsetsPartition, Lis
 use quorate_protocol::messages::{FetchRequest, ListOffsetsRequest};
 use quorate_protocol::{AnyRequest, Request};
 use quorate_verify::ReplicaEnd;
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 /// Bytes that a broker returns at a time. A larger batch is returned whole.
@@ -90,10 +91,10 @@ impl Replicas {
         let start = only(self.log_starts(target, &[broker]))?;
         let offset = only(self.log_ends(target, &[broker]))?;
         if offset <= start {
-            return Ok(ReplicaEnd { epoch: None, offset });
+            return Ok(ReplicaEnd { epoch: None, offset, start: Reverse(offset) });
         }
         let last = only(self.fetch_as(LOCAL_COPY, target, &[(broker, offset - 1)], 1))?;
-        ReplicaEnd::from_last_batch(offset, last.records).map_err(ClientError::Unexpected)
+        ReplicaEnd::from_last_batch(start, offset, last.records).map_err(ClientError::Unexpected)
     }
 
     fn fetch_as(

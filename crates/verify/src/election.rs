@@ -17,25 +17,35 @@ pub struct ReplicaEnd {
     pub epoch: Option<i32>,
     /// The offset after its last record.
     pub offset: Offset,
+    /// Its first offset. An earlier one is better, because followers delete what comes before that of their leader.
+    pub start: Reverse<Offset>,
 }
 
 impl ReplicaEnd {
     /// The end of a replica from a fetch at its last offset. Fails if that has no intact batch.
-    pub fn from_last_batch(offset: Offset, records: Bytes) -> Result<ReplicaEnd, String> {
+    pub fn from_last_batch(
+        start: Offset,
+        offset: Offset,
+        records: Bytes,
+    ) -> Result<ReplicaEnd, String> {
         let epoch = match topic_batches(records.clone()).next() {
             Some(Ok(batch)) => batch.header.partition_leader_epoch,
             _ if old_format::message(&records).is_some() => -1,
             Some(Err(why)) => return Err(format!("its last batch is damaged: {why}")),
             None => return Err(format!("it returns no record before offset {offset}")),
         };
-        Ok(ReplicaEnd { epoch: Some(epoch), offset })
+        Ok(ReplicaEnd { epoch: Some(epoch), offset, start: Reverse(start) })
     }
 }
 
 impl fmt::Display for ReplicaEnd {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.epoch {
-            Some(epoch) => write!(f, "ends at offset {} in leader epoch {epoch}", self.offset),
+            Some(epoch) => write!(
+                f,
+                "begins at offset {}, and ends at offset {} in leader epoch {epoch}",
+                self.start.0, self.offset
+            ),
             None => write!(f, "has no records, and ends at offset {}", self.offset),
         }
     }
@@ -76,6 +86,8 @@ pub struct Election {
 pub enum Obstacle {
     /// These replicas may be better, and nobody has declared them lost.
     NotCompared(Vec<NodeId>),
+    /// The same, but this broker leads as soon as it starts, whatever it has.
+    Awaited(NodeId),
     /// No replica could be read on a running broker.
     NoReplica,
     /// The controller prefers this broker to the best one, in any order of the replicas.
@@ -94,6 +106,9 @@ impl Leaderless {
         let end = |id: &NodeId| self.ends.get(id).filter(|_| self.running.contains(id));
         let is_unknown = |id: &NodeId| end(id).is_none() && !lost.contains(id);
         let unknown = Vec::from_iter(self.replicas.iter().copied().filter(is_unknown));
+        if let Some(awaited) = unknown.iter().find(|id| self.preferred().contains(id)) {
+            return Err(Obstacle::Awaited(*awaited));
+        }
         if !unknown.is_empty() {
             return Err(Obstacle::NotCompared(unknown));
         }
@@ -135,10 +150,12 @@ impl Leaderless {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use quorate_protocol::batch::encode_data_batch;
 
     /// Broker 1 was the last one in sync. The brokers from 2 on run, with these epochs and ends.
     fn partition(ends: &[(Option<i32>, Offset)]) -> Leaderless {
-        let ends = ends.iter().map(|&(epoch, offset)| ReplicaEnd { epoch, offset });
+        let ends =
+            ends.iter().map(|&(epoch, offset)| ReplicaEnd { epoch, offset, start: Reverse(0) });
         let ends = BTreeMap::from_iter((2..).map(NodeId).zip(ends));
         Leaderless {
             replicas: NodeId::list(&[1, 2, 3]),
@@ -169,10 +186,22 @@ mod tests {
     }
 
     #[test]
+    fn replica_with_the_oldest_records_wins_a_tie() {
+        let mut it = partition(&[(Some(1), 10), (Some(1), 10)]);
+        let last = encode_data_batch(9, 1, 0, &[b"value"]);
+        for (id, start) in [(2, 4), (3, 0)] {
+            it.ends
+                .insert(NodeId(id), ReplicaEnd::from_last_batch(start, 10, last.clone()).unwrap());
+        }
+        assert_eq!(it.election(&[NodeId(1)]), elected(3, &[3, 2, 1]));
+    }
+
+    #[test]
     fn each_replica_is_read_or_declared_lost() {
         let election = |ends: &[_], lost: &[i32]| partition(ends).election(&NodeId::list(lost));
         let one = [(Some(1), 10)];
         assert_eq!(election(&one, &[1]), Err(Obstacle::NotCompared(vec![NodeId(3)])));
+        assert_eq!(election(&one, &[3]), Err(Obstacle::Awaited(NodeId(1))));
         assert_eq!(election(&one, &[1, 3]), elected(2, &[]));
         assert_eq!(election(&[], &[1, 2, 3]), Err(Obstacle::NoReplica));
         // A mistyped id gives up nothing that can be read.
@@ -185,7 +214,7 @@ mod tests {
         it.running.insert(NodeId(1));
         let refused = Err(Obstacle::Preferred(NodeId(1)));
         assert_eq!(it.election(&[NodeId(1)]), refused);
-        it.ends.insert(NodeId(1), ReplicaEnd { epoch: None, offset: 0 });
+        it.ends.insert(NodeId(1), ReplicaEnd { epoch: None, offset: 0, start: Reverse(0) });
         assert_eq!(it.election(&[]), refused);
         it.last_known_elr = std::mem::take(&mut it.isr);
         assert_eq!(it.election(&[]), refused);

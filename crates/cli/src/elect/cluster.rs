@@ -11,9 +11,9 @@ use quorate_protocol::messages::list_partition_reassignments_request::ListPartit
 use quorate_protocol::messages::{
     DescribeTopicPartitionsRequest, ElectLeadersRequest, ListPartitionReassignmentsRequest,
 };
-use quorate_verify::{Election, Leaderless};
+use quorate_verify::{Election, Leaderless, ReplicaEnd};
 use quorate_verify_io::{FindError, Replicas, Target, find};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 /// ElectLeaders' number for an unclean election.
@@ -59,24 +59,45 @@ impl Cluster {
         Ok((Cluster { admin, replicas, silent: BTreeMap::new() }, found.targets))
     }
 
+    fn end(&mut self, target: &Target, id: NodeId) -> Result<ReplicaEnd, String> {
+        if let Some(why) = self.silent.get(&id) {
+            return Err(why.clone());
+        }
+        self.replicas.end(target, id).map_err(|why| {
+            if matches!(why, ClientError::Connect { .. } | ClientError::Timeout { .. }) {
+                self.silent.insert(id, why.to_string());
+            }
+            why.to_string()
+        })
+    }
+
+    /// Whether a broker runs with a replica of the partition.
+    pub fn responds(&mut self, target: &Target, id: NodeId) -> bool {
+        self.end(target, id).is_ok()
+    }
+
+    /// The names of the partitions with a replica on one of these brokers, and without another leader.
+    pub fn waiting_for(&mut self, lost: &[NodeId]) -> Result<BTreeSet<String>, Failure> {
+        let is_lost = |id: &i32| lost.contains(&NodeId(*id));
+        let mut found = BTreeSet::new();
+        for topic in self.admin.metadata(None)?.topics {
+            let name = topic.name.unwrap_or_default();
+            let own = topic.partitions.iter().filter(|it| it.replica_nodes.iter().any(is_lost));
+            let waiting = own.filter(|it| it.leader_id < 0 || is_lost(&it.leader_id));
+            found.extend(waiting.map(|it| format!("{name}-{}", it.partition_index)));
+        }
+        Ok(found)
+    }
+
     /// `None` if the partition has a leader now.
     pub fn compare(&mut self, target: &Target) -> Result<Option<Compared>, Failure> {
         let brokers = self.admin.metadata(Some(&[]))?.brokers;
         let runs = |id: &NodeId| brokers.iter().any(|it| it.node_id == id.0);
         let (mut ends, mut failures) = (BTreeMap::new(), BTreeMap::new());
         for id in target.replicas.iter().copied().filter(runs) {
-            if let Some(why) = self.silent.get(&id) {
-                failures.insert(id, why.clone());
-                continue;
-            }
-            match self.replicas.end(target, id) {
+            match self.end(target, id) {
                 Ok(end) => drop(ends.insert(id, end)),
-                Err(why) => {
-                    if matches!(why, ClientError::Connect { .. } | ClientError::Timeout { .. }) {
-                        self.silent.insert(id, why.to_string());
-                    }
-                    failures.insert(id, why.to_string());
-                }
+                Err(why) => drop(failures.insert(id, why)),
             }
         }
         // A broker that has returned meanwhile must count as running, or a new order could elect it.
@@ -109,12 +130,7 @@ impl Cluster {
             return self.force_election(target).map_err(|why| why.to_string());
         };
         let former = NodeId::numbers(&partition.replicas);
-        self.reorder(target, order).map_err(|why| {
-            format!(
-                "{why}. If that stays so, stop the brokers that come before {} in {former:?}, and name them in --lost-brokers",
-                election.leader
-            )
-        })?;
+        self.reorder(target, order).map_err(|why| why.to_string())?;
         let elected = self.force_election(target).map_err(|why| why.to_string());
         if let Err(why) = self.reorder(target, &partition.replicas) {
             outln!(

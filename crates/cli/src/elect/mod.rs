@@ -32,7 +32,7 @@ pub fn command() -> Command {
             option("partition", "N", "Only this partition of the topic").requires("topic"),
             option("path-to-json-file", "FILE", "The partitions in this file, as for kafka-leader-election.sh"),
             flag("all-topic-partitions", "All partitions. Only if the lost brokers have none of their disks left"),
-            repeated("lost-brokers", "ID,...", "Brokers whose replicas of these partitions are lost for good. All others must run"),
+            repeated("lost-brokers", "ID,...", "Brokers whose replicas of these partitions are lost for good, or stale. All others must run"),
             flag("execute", "Do it. Records that only the lost replicas have are gone then"),
         ])
         .group(ArgGroup::new("partitions").args(choices).required(true))
@@ -45,16 +45,35 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     let executes = parsed.has("execute");
     let (mut cluster, targets) = connect(parsed)?;
     let (mut chosen, mut blocked) = (Vec::new(), 0);
-    for target in targets.iter().filter(|it| it.leader.is_none()) {
+    for target in &targets {
+        if let Some(leader) = target.leader {
+            if lost.contains(&leader) && !cluster.responds(target, leader) {
+                outln!(
+                    "{target}: NO ELECTION: broker {leader} still counts as its leader. Keep it stopped, and try again when the quorum has \
+                     fenced it. If that takes more than a minute, quorate status says why"
+                );
+                blocked += 1;
+            }
+            continue;
+        }
         let Some(compared) = cluster.compare(target)? else { continue };
         let election = compared.partition.election(&lost);
-        out!("{}", text(target, &compared, &election));
+        out!("{}", text(target, &compared, &election, &lost));
         let Ok(election) = election else {
             blocked += 1;
             continue;
         };
         if executes && let Err(why) = cluster.elect(target, &compared.partition, &election) {
             outln!("  FAILED: {why}");
+            let ahead = compared.partition.replicas.iter().take_while(|id| **id != election.leader);
+            let ahead =
+                Vec::from_iter(ahead.copied().filter(|id| compared.partition.running.contains(id)));
+            if !ahead.is_empty() {
+                outln!(
+                    "  If the order of the replicas cannot be changed: {}",
+                    stop_advice(target, &ahead, &lost)
+                );
+            }
             blocked += 1;
             continue;
         }
@@ -73,12 +92,35 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
              even if their disk returns"
         );
     }
+    warn_of_others(&mut cluster, &targets, &lost)?;
     match blocked {
         0 => Ok(()),
-        _ => {
-            Err(Failure::failed(format!("{blocked} partition(s) stay without a leader, see above")))
-        }
+        _ => Err(Failure::failed(format!(
+            "{blocked} partition(s) get no election, see above. If their topics have unclean.leader.election.enable=true, turn that off \
+             before you start a broker: the first one would lead"
+        ))),
     }
+}
+
+/// The next step is to start the lost brokers, and they then lead whatever still waits for them.
+fn warn_of_others(cluster: &mut Cluster, named: &[Target], lost: &[NodeId]) -> Result<(), Failure> {
+    if lost.is_empty() {
+        return Ok(());
+    }
+    let mut others = cluster.waiting_for(lost)?;
+    named.iter().for_each(|it| _ = others.remove(&it.to_string()));
+    if let Some(first) = others.first() {
+        outln!(
+            "WARNING: {} other partition(s), such as {first}, have a replica on a lost broker, and no other leader. If those replicas are \
+             lost too, elect leaders for them BEFORE that broker starts",
+            others.len()
+        );
+    }
+    outln!(
+        "Topics that this user may not describe were not checked. Before you start a lost broker, quorate explain partitions must show no \
+         partition of its lost disks without a leader"
+    );
+    Ok(())
 }
 
 /// The cluster, and the partitions that the arguments name.
@@ -123,10 +165,15 @@ fn read_list(path: &str) -> Result<BTreeSet<TopicPartition>, Failure> {
     })
 }
 
-fn text(target: &Target, compared: &Compared, election: &Result<Election, Obstacle>) -> String {
+fn text(
+    target: &Target,
+    compared: &Compared,
+    election: &Result<Election, Obstacle>,
+    lost: &[NodeId],
+) -> String {
     let mut text = match election {
         Ok(election) => format!("{target}: broker {} is the best leader\n", election.leader),
-        Err(obstacle) => format!("{target}: NO ELECTION: {}\n", advice(obstacle)),
+        Err(obstacle) => format!("{target}: NO ELECTION: {}\n", advice(target, obstacle, lost)),
     };
     for id in &compared.partition.replicas {
         match (compared.partition.ends.get(id), compared.failures.get(id)) {
@@ -135,12 +182,49 @@ fn text(target: &Target, compared: &Compared, election: &Result<Election, Obstac
             (None, None) => text += &format!("  broker {id} is not running\n"),
         }
     }
+    let ends = &compared.partition.ends;
+    let best = election.as_ref().ok().and_then(|it| ends.get(&it.leader));
+    if let Some(best) =
+        best.filter(|best| ends.values().any(|it| it.epoch.is_some() && it.start > best.start))
+    {
+        text += &format!(
+            "  WARNING: all replicas then delete their records before offset {}. Unless those have expired, copy that folder first\n",
+            best.start.0
+        );
+    }
     text
 }
 
-fn advice(obstacle: &Obstacle) -> String {
-    let list = |ids: &[NodeId]| Vec::from_iter(ids.iter().map(NodeId::to_string)).join(",");
+fn list(ids: &[NodeId]) -> String {
+    Vec::from_iter(ids.iter().map(NodeId::to_string)).join(",")
+}
+
+/// The arguments that give up more replicas, but only of this partition. Their brokers may have the best replicas of others.
+fn for_this_partition(target: &Target, more: &[NodeId], lost: &[NodeId]) -> String {
+    let all = Vec::from_iter(BTreeSet::from_iter([lost, more].concat()));
+    format!(
+        "run this command for this partition ONLY: --topic {} --partition {} --lost-brokers {}",
+        target.topic,
+        target.partition,
+        list(&all)
+    )
+}
+
+fn stop_advice(target: &Target, ids: &[NodeId], lost: &[NodeId]) -> String {
+    format!(
+        "first elect the other partitions, and check with quorate what-if --stop {0}. Stop broker(s) {0}, and {1}. Then start them again. On a \
+         combined node, use quorate split-config, so that its controller keeps running",
+        list(ids),
+        for_this_partition(target, ids, lost)
+    )
+}
+
+fn advice(target: &Target, obstacle: &Obstacle, lost: &[NodeId]) -> String {
     match obstacle {
+        Obstacle::Awaited(id) => format!(
+            "broker {id} may have more records. It leads as soon as it starts, and the others delete what it lacks. So start it only if its \
+             replica is complete. If that is lost, an old copy, or stale after a recovery, keep it stopped, and name it in --lost-brokers"
+        ),
         Obstacle::NotCompared(ids) => format!(
             "broker(s) {} may have more records. Start those that still have the disk with this replica, and no others. Name those that \
              have lost it for good in --lost-brokers",
@@ -148,20 +232,20 @@ fn advice(obstacle: &Obstacle) -> String {
         ),
         Obstacle::NoReplica => "no running broker has a replica".to_owned(),
         Obstacle::Preferred(id) => format!(
-            "the controller prefers broker {id}, although it may lack records. Stop it NOW: it can become the leader at any moment. \
-             Then name it in --lost-brokers"
+            "the controller prefers broker {id}, although it may lack records. Stop it NOW: it can become the leader at any moment. Then {}",
+            for_this_partition(target, &[*id], lost)
         ),
         Obstacle::Offline(id) => format!(
             "broker {id} has the best replica, but has not told the controller on which disk. Try again in a moment"
         ),
         Obstacle::Moving(ids) => format!(
-            "the partition is being reassigned, so the order of its replicas must stay. Stop broker(s) {}, which come before the best \
-             one, and name them in --lost-brokers",
-            list(ids)
+            "the partition is being reassigned, so the order of its replicas must stay. To elect the best one, {}",
+            stop_advice(target, ids, lost)
         ),
         Obstacle::Undecided(expired, other) => format!(
-            "broker {expired} is further than broker {other}, but its records have expired or are in remote storage. Decide which one \
-             is right. Stop the other one, and name it in --lost-brokers"
+            "broker {expired} is further than broker {other}, but its records have expired or are in remote storage. To elect broker \
+             {expired}, {}. To elect broker {other}, do the same with broker {expired}",
+            stop_advice(target, &[*other], lost)
         ),
     }
 }

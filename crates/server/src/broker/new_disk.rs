@@ -31,8 +31,8 @@ struct Listing {
     device: Option<u64>,
     /// `None` if it was not formatted.
     id: Option<Uuid>,
-    /// Kafka sets a folder aside that has no topic id, so these have one.
-    folders: BTreeSet<String>,
+    /// The topic id of each folder that has one. Kafka sets a folder aside unless it has the right one.
+    folders: BTreeMap<String, Uuid>,
 }
 
 impl Listing {
@@ -46,13 +46,17 @@ impl Listing {
             return None;
         }
         let entries = fs::read_dir(dir).into_iter().flatten().flatten();
-        let replicas = entries.filter(|it| it.path().join(PARTITION_METADATA).exists());
-        let folders = replicas.filter_map(|it| it.file_name().into_string().ok()).collect();
+        let replica = |it: fs::DirEntry| {
+            let text = fs::read_to_string(it.path().join(PARTITION_METADATA)).ok()?;
+            let topic = text.split_once("topic_id:")?.1.trim().parse().ok()?;
+            Some((it.file_name().into_string().ok()?, topic))
+        };
+        let folders = entries.filter_map(replica).collect();
         Some(Listing { device, id, folders })
     }
 
-    fn lacks(&self, partition: &TopicPartition, directory: Uuid) -> bool {
-        self.id != Some(directory) && !self.folders.contains(&partition.to_string())
+    fn lacks(&self, partition: &TopicPartition, topic: Option<Uuid>, directory: Uuid) -> bool {
+        self.id != Some(directory) && self.folders.get(&partition.to_string()) != topic.as_ref()
     }
 }
 
@@ -127,9 +131,11 @@ impl DiskCheck {
             Vec::from_iter(self.dirs.iter().map(|it| Listing::read(it, None))),
         );
         let lacks = |partition: &TopicPartition, directory| {
+            let topic = view.image().topics.by_name(&partition.topic).map(|it| it.id);
             // Kafka creates no replica again while a directory has failed.
-            let is_missing =
-                |it: &Option<Listing>| it.as_ref().is_some_and(|it| it.lacks(partition, directory));
+            let is_missing = |it: &Option<Listing>| {
+                it.as_ref().is_some_and(|it| it.lacks(partition, topic, directory))
+            };
             first.iter().all(is_missing) || now.iter().all(is_missing)
         };
         let mut stranded = without_running_replica(view, self.broker, lacks);
@@ -303,7 +309,11 @@ mod tests {
 
         fn rescue(&self, folder: &str) {
             fs::create_dir(self.path(folder)).unwrap();
-            fs::write(self.path(folder).join("partition.metadata"), "").unwrap();
+            fs::write(
+                self.path(folder).join(PARTITION_METADATA),
+                format!("version: 0\ntopic_id: {TOPIC}\n"),
+            )
+            .unwrap();
         }
 
         fn change(&mut self, partition_id: i32, isr: &[i32], elr: &[i32]) {
@@ -456,6 +466,20 @@ mod tests {
         assert_eq!(left, "a-1 has other replicas on brokers [2]\n");
         fs::write(node.path(ACCEPT_LOSS), left).unwrap();
         assert!(node.start().is_ok());
+    }
+
+    #[test]
+    fn folder_of_a_former_topic_is_no_replica() {
+        for (id, starts) in [(TOPIC, true), (Uuid::from_u128(9), false)] {
+            let node = Node::new();
+            node.rescue("a-1");
+            fs::write(
+                node.path("a-1").join(PARTITION_METADATA),
+                format!("version: 0\ntopic_id: {id}"),
+            )
+            .unwrap();
+            assert_eq!(node.start().is_ok(), starts);
+        }
     }
 
     #[test]

@@ -82,6 +82,7 @@ impl Cluster {
             }
             Err(
                 Obstacle::NotCompared(_)
+                | Obstacle::Awaited(_)
                 | Obstacle::NoReplica
                 | Obstacle::Preferred(_)
                 | Obstacle::Offline(_),

@@ -10,6 +10,7 @@ use quorate_protocol::records::{ConfigRecord, FeatureLevelRecord};
 use quorate_protocol::{AnyRequest, AnyResponse};
 use quorate_testkit::driver::{self, CLUSTER, Driver};
 use quorate_verify::ReplicaEnd;
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -123,7 +124,11 @@ impl Cluster {
 
     pub fn end(&self, id: NodeId, topic: usize) -> Option<ReplicaEnd> {
         let log = self.log(id, topic)?;
-        Some(ReplicaEnd { epoch: log.last().map(|it| it.0), offset: log.len() as i64 })
+        Some(ReplicaEnd {
+            epoch: log.last().map(|it| it.0),
+            offset: log.len() as i64,
+            start: Reverse(0),
+        })
     }
 
     fn topic_id(&self, topic: usize) -> Option<Uuid> {
@@ -190,7 +195,8 @@ impl Cluster {
     pub fn create_replica(&mut self, id: NodeId, topic: usize, log: Log) {
         let folder = self.disk(id, disk_of(id, topic)).join(format!("t{topic}-0"));
         fs::create_dir_all(&folder).unwrap();
-        fs::write(folder.join("partition.metadata"), "").unwrap();
+        let text = format!("version: 0\ntopic_id: {}", self.topic_id(topic).unwrap());
+        fs::write(folder.join("partition.metadata"), text).unwrap();
         self.broker_mut(id).logs.insert(topic, log);
     }
 
