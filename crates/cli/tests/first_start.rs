@@ -1,5 +1,6 @@
 //! A controller that is formatted and started by hand.
 
+use crate::support::running::start;
 use crate::support::{Node, free_ports, quorate, wait_for};
 
 #[test]
@@ -31,6 +32,30 @@ fn list_of_one_voter_is_refused_like_standalone() {
     let alone = "1@127.0.0.1:9093:MvDxzVmcRsaTz33bUuRU6A";
     quorate(&["storage", "format", "-t", "cluster-A", "-c", &file, "-I", alone])
         .assert_err(3, "would begin a second quorum");
+}
+
+#[test]
+fn first_voters_are_refused_after_the_voters_have_changed() {
+    let ports = free_ports(4);
+    let list = |count| {
+        let voter =
+            |id: usize| format!("{id}@127.0.0.1:{}:MvDxzVmcRsaTz33bUuRU{id}A", ports[id - 1]);
+        Vec::from_iter((1..=count).map(voter)).join(",")
+    };
+    let survivor = start(Node::dynamic(4), &["-I", &list(4)], ports[3], &[]);
+    wait_for("it listens", || std::net::TcpStream::connect(&survivor.address).ok());
+    let node = Node::dynamic(1);
+    let (file, text) = (node.file(), std::fs::read_to_string(node.file()).unwrap());
+    let text = text.replace(":9093", &format!(":{}", ports[0]));
+    std::fs::write(
+        &file,
+        format!("{text}\ncontroller.quorum.bootstrap.servers={}", survivor.address),
+    )
+    .unwrap();
+    let format =
+        |count| quorate(&["storage", "format", "-t", "cluster-A", "-c", &file, "-I", &list(count)]);
+    format(3).assert_err(3, "has the voters {1, 2, 3, 4}");
+    format(4).assert_out(0, "");
 }
 
 #[test]

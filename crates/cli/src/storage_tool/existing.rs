@@ -8,15 +8,17 @@ use crate::command_config::client_options;
 use crate::failure::Failure;
 use crate::peers;
 use quorate_base::{NodeId, ReplicaKey, Uuid};
-use quorate_client::{Admin, Connection, Options, host_port};
+use quorate_client::{Admin, Connection, Options, host_port, quorum_request};
 use quorate_config::StorageConfig;
 use quorate_inspect::recover::{Answer, probe};
+use quorate_protocol::own_tags::VOTER_DIRECTORIES;
 use quorate_storage::InitialVoters;
+use std::collections::BTreeSet;
 use std::path::Path;
 
 /// Refuses initial voters while the other controllers of the configuration or of the list have a leader, unless the quorum knows the
 /// directory that is formatted. Controllers that do not respond are ignored, because the first ones of a cluster are
-/// formatted before any of them runs. A lone voter is also refused while another controller runs without a leader.
+/// formatted before any of them runs. A controller without a leader refuses a lone voter, and a list with other voters than its own.
 ///
 /// Returns whether the directory may take the place of a static voter's lost disk.
 pub fn check(
@@ -118,7 +120,17 @@ pub fn check(
                 );
                 continue;
             }
-            Answer::KnowsNoLeader(_) | Answer::Silent(_) => continue,
+            Answer::KnowsNoLeader(_) => {
+                check_same_voters(&probed.address, client, voters)?;
+                continue;
+            }
+            Answer::Silent(why) => {
+                eprintln!(
+                    "WARNING: this cluster may have a quorum already, but {} does not respond: {why}. If it has, do not start node {}",
+                    probed.address, config.node_id
+                );
+                continue;
+            }
         };
         if own.is_some_and(|own| is_voter(&address, client, own)) {
             continue;
@@ -137,6 +149,34 @@ pub fn check(
         });
     }
     Ok(false)
+}
+
+/// Refuses first voters if a controller without a leader knows other ones. Empty voters ask only those in their list whether the quorum is
+/// new. Kafka's controllers name no voters without a leader.
+fn check_same_voters(
+    address: &str,
+    client: &Options,
+    voters: &InitialVoters,
+) -> Result<(), Failure> {
+    let InitialVoters::Explicit(listed) = voters else { return Ok(()) };
+    let mut request = quorum_request();
+    request.topics[0].partitions[0].unknown_tags.insert(VOTER_DIRECTORIES, Default::default());
+    let response = Connection::connect(address, client.clone()).and_then(|mut it| it.call(request));
+    let partitions = response.into_iter().flat_map(|it| it.topics).flat_map(|it| it.partitions);
+    let known =
+        BTreeSet::from_iter(partitions.flat_map(|it| it.current_voters).map(|it| it.replica_id));
+    if known.is_empty() || known == listed.iter().map(|it| it.key.id.0).collect() {
+        return Ok(());
+    }
+    let message = format!(
+        "refused, nothing was written: the controller at {address} has the voters {known:?}, and no leader. With other first voters, this node \
+         could begin a second quorum, and the cluster's metadata could be lost.\n\
+         - If its disk is not mounted: mount it\n\
+         - If it lost its disk: start the other controllers, then run quorate quorum replace-controller\n\
+         - If most disks are lost: quorate recover\n\
+         - If the quorum is new: give all controllers the same --initial-controllers"
+    );
+    Err(Failure { message, exit_code: 3 })
 }
 
 /// The refusal of `--only-join`. If the disks of all static voters are empty, they begin a new log.
