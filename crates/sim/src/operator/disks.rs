@@ -342,7 +342,17 @@ impl World {
             self.hosts[id].process.as_ref().is_some_and(|it| it.node.status().log_end == 0)
         };
         let mut all = self.options.voter_ids().chain(self.options.node_ids().filter(is_empty));
-        all.find(is_stranger).map(|id| self.replace_controller(id)).is_some()
+        // An observer without a commit may know only the lost disk of the present leader.
+        let knows_only_lost_disk = |id: &NodeId| {
+            let is_shared = |it: &ReplicaKey| it.id != *id && leader.1.voters.contains(it);
+            let mark = self.saved_mark(*id).filter(|it| it.end.offset == 0);
+            self.told_to_replace.contains(id)
+                && self.options.voter_ids().all(|it| it != *id)
+                && mark.is_some_and(|it| !it.voters.iter().any(is_shared))
+        };
+        let found =
+            all.find(is_stranger).or_else(|| self.options.node_ids().find(knows_only_lost_disk));
+        found.map(|id| self.replace_controller(id)).is_some()
     }
 
     /// A voter that has refused a mistaken restore keeps that epoch, and so stays out of its own quorum (docs/conformance/faults.md,
