@@ -79,6 +79,8 @@ pub struct Election {
     pub leader: NodeId,
     /// The order that the replicas need during the election; `None` if the present one will do.
     pub order: Option<Vec<NodeId>>,
+    /// Whether it is eligible anyway. An unclean election would take another replica if this one is just shutting down.
+    pub is_clean: bool,
 }
 
 /// Why a partition gets no election.
@@ -113,7 +115,9 @@ impl Leaderless {
             return Err(Obstacle::NotCompared(unknown));
         }
         let mut order = self.replicas.clone();
-        order.sort_by_key(|id| (Reverse(end(id)), self.offline.contains(id)));
+        order.sort_by_key(|id| {
+            (Reverse(end(id)), self.offline.contains(id), !self.preferred().contains(id))
+        });
         let first = order.first().and_then(|id| Some((*id, end(id)?)));
         let (leader, best) = first.ok_or(Obstacle::NoReplica)?;
         let is_later =
@@ -127,16 +131,18 @@ impl Leaderless {
         if let Some(worse) = preferred.clone().find(is_worse) {
             return Err(Obstacle::Preferred(worse));
         }
-        if let Some(leader) = preferred.find(|id| !self.offline.contains(id)) {
-            return Ok(Election { leader, order: None });
+        // The last leader counts only while eligible leader replicas are turned on, so it needs its place in the order.
+        let is_eligible = |id: &NodeId| self.isr.contains(id) || self.elr.contains(id);
+        if let Some(leader) = preferred.find(|id| is_eligible(id) && !self.offline.contains(id)) {
+            return Ok(Election { leader, order: None, is_clean: true });
         }
         if self.offline.contains(&leader) {
             return Err(Obstacle::Offline(leader));
         }
         match Vec::from_iter(running().take_while(|id| *id != leader)) {
-            ahead if ahead.is_empty() => Ok(Election { leader, order: None }),
+            ahead if ahead.is_empty() => Ok(Election { leader, order: None, is_clean: false }),
             ahead if self.is_moving => Err(Obstacle::Moving(ahead)),
-            _ => Ok(Election { leader, order: Some(order) }),
+            _ => Ok(Election { leader, order: Some(order), is_clean: false }),
         }
     }
 
@@ -168,7 +174,7 @@ mod tests {
 
     fn elected(leader: i32, order: &[i32]) -> Result<Election, Obstacle> {
         let order = (!order.is_empty()).then(|| NodeId::list(order));
-        Ok(Election { leader: NodeId(leader), order })
+        Ok(Election { leader: NodeId(leader), order, is_clean: false })
     }
 
     #[test]
@@ -218,8 +224,26 @@ mod tests {
         assert_eq!(it.election(&[]), refused);
         it.last_known_elr = std::mem::take(&mut it.isr);
         assert_eq!(it.election(&[]), refused);
-        it.elr = vec![NodeId(3)];
-        assert_eq!(it.election(&[]), elected(3, &[]));
+    }
+
+    #[test]
+    fn eligible_replica_needs_no_unclean_election() {
+        let it = Leaderless {
+            isr: Vec::new(),
+            elr: vec![NodeId(3)],
+            ..partition(&[(Some(1), 10), (Some(1), 11)])
+        };
+        assert_eq!(
+            it.election(&[NodeId(1)]),
+            Ok(Election { leader: NodeId(3), order: None, is_clean: true })
+        );
+    }
+
+    #[test]
+    fn last_leader_is_moved_to_the_front() {
+        let mut it = Leaderless { isr: Vec::new(), ..partition(&[(Some(1), 10), (Some(1), 11)]) };
+        it.last_known_elr = vec![NodeId(3)];
+        assert_eq!(it.election(&[NodeId(1)]), elected(3, &[3, 2, 1]));
     }
 
     #[test]

@@ -4,6 +4,7 @@ use crate::command_config::access_denied;
 use crate::failure::Failure;
 use quorate_base::NodeId;
 use quorate_client::{Admin, Brokers, ClientError, Options, TopicPartition};
+use quorate_protocol::ErrorCode;
 use quorate_protocol::messages::describe_topic_partitions_request::{Cursor, TopicRequest};
 use quorate_protocol::messages::describe_topic_partitions_response::DescribeTopicPartitionsResponsePartition as Described;
 use quorate_protocol::messages::elect_leaders_request::TopicPartitions;
@@ -16,7 +17,9 @@ use quorate_verify_io::{FindError, Replicas, Target, find};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-/// ElectLeaders' number for an unclean election.
+/// ElectLeaders' number for an election among the eligible replicas.
+const PREFERRED: i8 = 0;
+/// Its number for an election that takes any replica.
 const UNCLEAN: i8 = 1;
 /// How long a broker may need to learn of an election.
 const LEADERS_KNOWN: Duration = Duration::from_secs(30);
@@ -127,11 +130,16 @@ impl Cluster {
         election: &Election,
     ) -> Result<(), String> {
         let Some(order) = &election.order else {
-            return self.force_election(target).map_err(|why| why.to_string());
+            let kind = if election.is_clean { PREFERRED } else { UNCLEAN };
+            return self.hold_election(target, kind).map_err(|why| why.to_string());
         };
         let former = NodeId::numbers(&partition.replicas);
         self.reorder(target, order).map_err(|why| why.to_string())?;
-        let elected = self.force_election(target).map_err(|why| why.to_string());
+        // The new order holds an election too, and the last leader may have won that.
+        let is_done = |why: &ClientError| why.error_code() == Some(ErrorCode::ElectionNotNeeded);
+        let elected = self.hold_election(target, UNCLEAN);
+        let elected =
+            elected.or_else(|why| if is_done(&why) { Ok(()) } else { Err(why.to_string()) });
         if let Err(why) = self.reorder(target, &partition.replicas) {
             outln!(
                 "  warning: the order of the replicas was {former:?}, and cannot be put back: {why}"
@@ -198,14 +206,14 @@ impl Cluster {
         self.admin.reassign(&[(name, Some(NodeId::numbers(order)))].into())
     }
 
-    fn force_election(&mut self, target: &Target) -> Result<(), ClientError> {
+    fn hold_election(&mut self, target: &Target, election_type: i8) -> Result<(), ClientError> {
         let topic = TopicPartitions {
             topic: target.topic.as_str().into(),
             partitions: vec![target.partition],
             ..Default::default()
         };
         let response = self.admin.connection().call(ElectLeadersRequest {
-            election_type: UNCLEAN,
+            election_type,
             topic_partitions: Some(vec![topic]),
             ..Default::default()
         })?;

@@ -68,7 +68,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
             let ahead = compared.partition.replicas.iter().take_while(|id| **id != election.leader);
             let ahead =
                 Vec::from_iter(ahead.copied().filter(|id| compared.partition.running.contains(id)));
-            if !ahead.is_empty() {
+            if election.order.is_some() {
                 outln!(
                     "  If the order of the replicas cannot be changed: {}",
                     stop_advice(target, &ahead, &lost)

@@ -76,7 +76,7 @@ impl Cluster {
                 counts.elections += 1;
                 counts.new_orders += usize::from(election.order.is_some());
                 self.reorder(topic, election.order.as_deref().unwrap_or(now.replicas()));
-                self.hold_election(topic, true);
+                self.hold_election(topic, !election.is_clean);
                 assert_eq!(self.partition(topic).leader(), Some(election.leader), "{self}");
                 self.reorder(topic, now.replicas());
             }
