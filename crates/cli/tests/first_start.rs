@@ -59,6 +59,23 @@ fn first_voters_are_refused_after_the_voters_have_changed() {
 }
 
 #[test]
+fn first_voter_is_refused_by_a_quorum_with_more_voters() {
+    let ports = free_ports(3);
+    let voter = |id: usize| format!("{id}@127.0.0.1:{}:MvDxzVmcRsaTz33bUuRU{id}A", ports[id - 1]);
+    let list = |count| Vec::from_iter((1..=count).map(voter)).join(",");
+    let all = [1, 2, 3]
+        .map(|id| start(Node::dynamic(id), &["-I", &list(3)], ports[id as usize - 1], &[]));
+    all.iter().for_each(|it| it.await_ready());
+    let node = Node::dynamic(1);
+    let (file, text) = (node.file(), std::fs::read_to_string(node.file()).unwrap());
+    std::fs::write(&file, text.replace(":9093", &format!(":{}", ports[0]))).unwrap();
+    let format =
+        |count| quorate(&["storage", "format", "-t", "cluster-A", "-c", &file, "-I", &list(count)]);
+    format(2).assert_err(3, "has a quorum already");
+    format(3).assert_out(0, "");
+}
+
+#[test]
 fn each_controller_names_a_metadata_version_that_is_too_old() {
     let all = crate::support::three::three_with(&["--release-version", "3.6"], &[]);
     let _servers = Vec::from_iter(all.iter().map(|it| it.start()));

@@ -132,7 +132,7 @@ pub fn check(
                 continue;
             }
         };
-        if own.is_some_and(|own| is_voter(&address, client, own)) {
+        if own.is_some_and(|own| is_voter_of_same_list(&address, client, own, voters)) {
             continue;
         }
         let (id, file) = (config.node_id, file.display());
@@ -201,11 +201,20 @@ fn accepts_this_node(address: &str, client: &Options) -> bool {
     Connection::connect(address, client.clone()).inspect_err(warn).is_ok()
 }
 
-fn is_voter(address: &str, client: &Options, key: ReplicaKey) -> bool {
+/// Whether the quorum knows this directory, and has only voters of the list. If it has grown, the empty first voters could elect each other.
+fn is_voter_of_same_list(
+    address: &str,
+    client: &Options,
+    key: ReplicaKey,
+    voters: &InitialVoters,
+) -> bool {
+    let InitialVoters::Explicit(listed) = voters else { return false };
     let connection = Connection::connect(address, client.clone());
     let Ok(quorum) = connection.and_then(|it| Admin::over(it).describe_quorum()) else {
         return false;
     };
     let same = |id: NodeId, directory: Uuid| id == key.id && Some(directory) == key.directory_id;
+    let is_listed = |id: i32| listed.iter().any(|it| it.key.id.0 == id);
     quorum.current_voters.iter().any(|it| same(NodeId(it.replica_id), it.replica_directory_id))
+        && quorum.current_voters.iter().all(|it| is_listed(it.replica_id))
 }

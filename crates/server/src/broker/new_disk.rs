@@ -6,7 +6,7 @@ use quorate_ops::last_replicas::{
     Hold, hold, lost_only_replica, should_give_up_eligibility, without_running_replica,
 };
 use quorate_ops::what_if::TopicPartition;
-use quorate_storage::{FileDisk, MetaProperties, PARTITION_METADATA};
+use quorate_storage::{FileDisk, META_PROPERTIES, MetaProperties, PARTITION_METADATA};
 use serde_json::json;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,7 +39,12 @@ impl Listing {
     /// `None` if the directory has failed, or if `earlier` still describes it. Files that appear later may be half of a copy. Only a disk
     /// that is mounted has all its files at once.
     fn read(dir: &Path, earlier: Option<&Listing>) -> Option<Listing> {
-        let id = MetaProperties::load(&FileDisk, dir).ok()?.and_then(|it| it.directory_id);
+        if fs::read(dir.join(META_PROPERTIES)).is_err_and(|it| it.kind() != io::ErrorKind::NotFound)
+        {
+            return None;
+        }
+        // Kafka may accept a file that is not valid here.
+        let id = MetaProperties::load(&FileDisk, dir).ok().flatten().and_then(|it| it.directory_id);
         let device = dir.ancestors().find_map(|it| Some(fs::metadata(it).ok()?.dev()));
         let was_emptied = |it: &Listing| it.id.is_some() && id.is_none();
         if earlier.is_some_and(|it| it.device == device && !was_emptied(it)) {
@@ -418,10 +423,11 @@ mod tests {
     fn copy_does_not_count_after_a_directory_was_unreadable() {
         let node = Node::new();
         let file = node.path("meta.properties");
-        for content in [b"version=".to_vec(), fs::read(&file).unwrap()] {
-            fs::write(&file, content).unwrap();
-            node.check.watch();
-        }
+        let content = fs::read(&file).unwrap();
+        fs::remove_file(&file).and_then(|()| fs::create_dir(&file)).unwrap();
+        node.check.watch();
+        fs::remove_dir(&file).and_then(|()| fs::write(&file, content)).unwrap();
+        node.check.watch();
         node.rescue("a-1");
         assert!(node.start().is_err());
     }
@@ -480,6 +486,15 @@ mod tests {
             .unwrap();
             assert_eq!(node.start().is_ok(), starts);
         }
+    }
+
+    #[test]
+    fn file_that_only_java_reads_is_no_failed_disk() {
+        let mut node = Node::new();
+        node.rescue("second");
+        fs::write(node.path("second").join(META_PROPERTIES), b"# caf\xe9\nversion=1").unwrap();
+        node.check.dirs.push(node.path("second"));
+        assert!(node.start().is_err());
     }
 
     #[test]
