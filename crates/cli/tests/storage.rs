@@ -406,6 +406,23 @@ fn start_script_begins_no_new_static_quorum() {
 }
 
 #[test]
+fn empty_voter_is_no_quorum_to_join() {
+    let all = crate::support::three::three_with(&[], &[]);
+    let _empty = all[0].start();
+    all[0].await_readyz(503);
+    std::fs::remove_dir_all(all[1].node.dir()).unwrap();
+    let join = ["storage", "format", "-t", "cluster-A", "-c", &all[1].node.file(), "--only-join"];
+    crate::support::wait_for("it reports its empty log", || {
+        let reports = quorate_server::survey::questions::reports_at(
+            &[all[0].address.clone()],
+            &Default::default(),
+        );
+        reports.into_values().flatten().find(|it| it.has_empty_log)
+    });
+    quorate(&join).assert_err(3, "no other voter responds that has records");
+}
+
+#[test]
 fn proxy_is_no_voter_to_join() {
     let proxy = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = proxy.local_addr().unwrap();

@@ -101,6 +101,8 @@ pub struct NodeReport {
     pub node_id: Option<NodeId>,
     /// Why it does not vote, although the quorum counts it as a voter.
     pub no_vote: Option<String>,
+    /// Whether its log has never had a record, or has lost all.
+    pub has_empty_log: bool,
     /// Its wall clock, in milliseconds since 1970.
     pub wall_ms: i64,
     /// How long its process has run.

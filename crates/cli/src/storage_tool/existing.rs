@@ -7,6 +7,7 @@ use crate::args::Parsed;
 use crate::command_config::client_options;
 use crate::failure::Failure;
 use crate::peers;
+use crate::quorum::questions;
 use quorate_base::{NodeId, ReplicaKey, Uuid};
 use quorate_client::{Admin, Connection, Options, host_port, quorum_request};
 use quorate_config::StorageConfig;
@@ -83,6 +84,12 @@ pub fn check(
             Answer::NoAnswer(_) | Answer::NotThisQuorum(_) => continue,
             // A proxy accepts connections also while its voter is down.
             _ if args.has("only-join") && !accepts_this_node(&probed.address, client) => continue,
+            // If all voters are empty, they begin a new log.
+            Answer::KnowsNoLeader(_)
+                if args.has("only-join") && is_empty(&probed.address, client) =>
+            {
+                continue;
+            }
             _ if is_static => return Ok(true),
             Answer::Leader { address, epoch } => (address, epoch),
             Answer::AccessDenied(why) if begins_alone => {
@@ -182,13 +189,19 @@ fn check_same_voters(
 /// The refusal of `--only-join`. If the disks of all static voters are empty, they begin a new log.
 pub fn nothing_to_join(config: &StorageConfig) -> Failure {
     let message = format!(
-        "refused, nothing was written: {} is empty, and no other voter responds. Node {} could begin a new quorum without the \
+        "refused, nothing was written: {} is empty, and no other voter responds that has records. Node {} could begin a new quorum without the \
          cluster's metadata. Put its disk back, or start the other voters. If most disks are lost, use quorate recover: the brokers \
          have a copy of the log",
         config.metadata_dir.display(),
         config.node_id
     );
     Failure { message, exit_code: 3 }
+}
+
+/// Whether a controller says that its log is empty. Kafka's cannot be asked.
+fn is_empty(address: &str, client: &Options) -> bool {
+    let report = questions::connect(address, client).and_then(|mut it| questions::report(&mut it));
+    report.is_ok_and(|it| it.report.has_empty_log)
 }
 
 /// Whether a connection works, with its login. Prints why not.

@@ -191,7 +191,7 @@ impl DiskCheck {
                     .to_owned()
             }
             Hold::UntilReturn(others, partitions) => format!(
-                "start broker {}, which may have all records of {}. If it waits for this one, see the guide. Only if that copy is lost too, keep that broker stopped, and {}",
+                "start broker {}, which may have all records of {}. If it waits for this one, see the guide. Only if that broker has lost ALL partitions in the following file too, keep it stopped, and {}",
                 Vec::from_iter(others.iter().map(NodeId::to_string)).join(" or "),
                 partitions[0],
                 self.advise_election(&partitions)

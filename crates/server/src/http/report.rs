@@ -35,6 +35,7 @@ impl HttpState {
                 .flat_map(|it| &it.node.quorum.missing_vote)
                 .map(missing_vote)
                 .next(),
+            has_empty_log: view.as_ref().is_some_and(|it| it.node.status.log_end == 0),
             wall_ms: now.wall_ms,
             uptime_ms: u64::try_from(telemetry.uptime().as_millis()).ok(),
             not_ready: self.readiness(view.as_deref(), now).err(),
