@@ -173,8 +173,8 @@ pub(super) fn work_without(it: &Observation<'_>, lost: &BTreeSet<NodeId>, findin
     }
     let incomplete = partitions(it, |partition| {
         let state = partition.state.as_ref();
-        let awaited = || partition.replicas.iter().filter(|id| !is_lost(id));
-        state.is_some_and(|it| it.leader.is_some() && awaited().any(|id| !it.isr.contains(id)))
+        let count = |ids: &[NodeId]| ids.iter().filter(|id| !is_lost(id)).count();
+        state.is_some_and(|it| it.leader.is_some() && count(&it.isr) < count(&partition.replicas))
     });
     if !incomplete.is_empty() {
         let text = "have replicas that are not in sync";
