@@ -133,7 +133,8 @@ fn static_voter_begins_no_quorum_in_its_other_directory() {
     server.await_active();
     drop(server);
     std::fs::write(&file, without).unwrap();
-    quorate(&["server", &file]).assert_err(2, &format!("has kept that in {}", real.display()));
+    quorate(&["server", &file, "--override", "listeners=CONTROLLER://127.0.0.1:0"])
+        .assert_err(2, &format!("has kept that in {}", real.display()));
 }
 
 #[test]

@@ -449,11 +449,14 @@ mod tests {
         let mut node = Node::new();
         let other =
             |fenced| RegisterBrokerRecord { broker_id: 2, fenced, ..Default::default() }.into();
+        fs::remove_dir_all(node.path("a-2")).unwrap();
         assert!(node.start().is_err());
-        node.image.apply(&other(false)).unwrap();
         fs::write(node.path(ACCEPT_LOSS), "a-1").unwrap();
         assert!(node.start().is_err());
+        node.image.apply(&other(false)).unwrap();
+        assert!(node.start().is_err());
         node.image.apply(&other(true)).unwrap();
+        fs::write(node.path(ACCEPT_LOSS), "a-2").unwrap();
         assert!(node.start().is_err());
         fs::write(node.path(ACCEPT_LOSS), "a-1").unwrap();
         assert!(node.start().is_ok());
