@@ -17,16 +17,14 @@ pub(crate) fn wanted(queue: &Queue) -> BTreeSet<NodeId> {
 /// Remembers a new broker before it gets its pod, and forgets it when it is filled or gone.
 pub(crate) fn update(seen: &Observed, queue: &mut Queue, now_ms: i64) {
     for entry in queue.rebalances.iter().filter(|it| matches!(it.phase, Phase::Running(Some(_)))) {
-        queue.removed.retain(|id| !entry.filled_brokers().contains(id) || !has_returned(seen, *id));
+        queue.removed.retain(|id| !entry.filled_brokers().contains(id) || !stays(seen, *id));
     }
     let Some(fill) = &seen.spec.auto_fill else { return queue.unfilled.clear() };
-    let stays =
-        |id: &NodeId| seen.roles(*id).is_some_and(|it| it.is_broker) && !seen.is_leaving(*id);
     // The first brokers of a cluster have nothing to take over.
     if seen.metadata.iter().flat_map(|it| it.brokers.values()).any(|it| it.replicas > 0) {
         queue.unfilled.extend(seen.nodes().filter(|id| seen.broker(*id).is_none()));
     }
-    queue.unfilled.retain(stays);
+    queue.unfilled.retain(|id| stays(seen, *id));
     let is_needless = wanted(queue).is_empty();
     for entry in queue.rebalances.iter_mut().filter(|it| it.name == fill.name) {
         if matches!(entry.phase, Phase::Ended(Outcome::Completed | Outcome::Stopped)) {
@@ -64,14 +62,15 @@ pub(crate) fn change(seen: &Observed) -> Option<Change> {
     }
 }
 
-fn has_returned(seen: &Observed, id: NodeId) -> bool {
+/// True for a broker that is not leaving.
+fn stays(seen: &Observed, id: NodeId) -> bool {
     seen.roles(id).is_some_and(|it| it.is_broker) && !seen.is_leaving(id)
 }
 
 /// Names the brokers with the id of a removed one. The balancer gives them nothing until a rebalance adds them.
 pub(crate) fn reused_ids(seen: &Observed) -> Option<Warning> {
     let has_balancer = seen.spec.disk_drain.is_some();
-    let returned = join(seen.queue.removed.iter().filter(|id| has_returned(seen, **id)));
+    let returned = join(seen.queue.removed.iter().filter(|id| stays(seen, **id)));
     let message = format!(
         "Brokers [{returned}] have the ids of removed brokers. If the balancer emptied those, no rebalance gives them replicas. Apply a \
          KafkaRebalance with spec: {{mode: add-brokers, brokers: [{returned}]}}."
