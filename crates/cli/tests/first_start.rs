@@ -3,6 +3,12 @@
 use crate::support::running::start;
 use crate::support::{Node, free_ports, quorate, wait_for};
 
+/// The value of `--initial-controllers` with one voter for each port. Their ids begin at 1.
+fn first_voters(ports: &[u16]) -> String {
+    let voter = |(id, port)| format!("{id}@127.0.0.1:{port}:MvDxzVmcRsaTz33bUuRU{id}A");
+    Vec::from_iter((1..).zip(ports).map(voter)).join(",")
+}
+
 #[test]
 fn server_under_nohup_outlives_its_terminal() {
     let node = Node::standalone(1);
@@ -37,11 +43,7 @@ fn list_of_one_voter_is_refused_like_standalone() {
 #[test]
 fn first_voters_are_refused_after_the_voters_have_changed() {
     let ports = free_ports(4);
-    let list = |count| {
-        let voter =
-            |id: usize| format!("{id}@127.0.0.1:{}:MvDxzVmcRsaTz33bUuRU{id}A", ports[id - 1]);
-        Vec::from_iter((1..=count).map(voter)).join(",")
-    };
+    let list = |count| first_voters(&ports[..count]);
     let survivor = start(Node::dynamic(4), &["-I", &list(4)], ports[3], &[]);
     wait_for("it listens", || std::net::TcpStream::connect(&survivor.address).ok());
     let node = Node::dynamic(1);
@@ -61,8 +63,7 @@ fn first_voters_are_refused_after_the_voters_have_changed() {
 #[test]
 fn first_voter_is_refused_by_a_quorum_with_more_voters() {
     let ports = free_ports(3);
-    let voter = |id: usize| format!("{id}@127.0.0.1:{}:MvDxzVmcRsaTz33bUuRU{id}A", ports[id - 1]);
-    let list = |count| Vec::from_iter((1..=count).map(voter)).join(",");
+    let list = |count| first_voters(&ports[..count]);
     let all = [1, 2, 3]
         .map(|id| start(Node::dynamic(id), &["-I", &list(3)], ports[id as usize - 1], &[]));
     all.iter().for_each(|it| it.await_ready());

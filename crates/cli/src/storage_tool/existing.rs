@@ -18,7 +18,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 /// Refuses initial voters while the other controllers of the configuration or of the list have a leader, unless the quorum knows the
-/// directory that is formatted. Controllers that do not respond are ignored, because the first ones of a cluster are
+/// directory that is formatted. Controllers that do not respond refuse nothing, because the first ones of a cluster are
 /// formatted before any of them runs. A controller without a leader refuses a lone voter, and a list with other voters than its own.
 ///
 /// Returns whether the directory may take the place of a static voter's lost disk.
