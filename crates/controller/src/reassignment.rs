@@ -102,6 +102,16 @@ impl Revert {
     }
 }
 
+/// Whether `target` has the replicas of a partition that is not being reassigned, in another order. That gives no broker a new
+/// replica, so it may name brokers that are cordoned or unregistered. Kafka refuses those.
+pub fn only_reorders(partition: &Partition, target: &[NodeId]) -> bool {
+    let current = partition.replicas();
+    !partition.is_reassigning()
+        && current.len() == target.len()
+        && current != target
+        && difference(current, target).is_empty()
+}
+
 /// Those of `ids` that are not in `dropped`, in order.
 pub fn without(ids: &[NodeId], dropped: &[NodeId]) -> Vec<NodeId> {
     ids.iter().copied().filter(|it| !dropped.contains(it)).collect()

@@ -492,6 +492,8 @@ fn sizes_that_stop_brokers_are_refused() {
     let index = "segment.index.bytes";
     let cases = [(index, "11"), (index, "12"), ("internal.segment.bytes", "-1")];
     assert_eq!(cases.map(is_accepted), [false, true, false]);
+    let default = |it| legacy(&mut Desk::at(20), BROKER, "", &[("log.index.size.max.bytes", it)]).0;
+    assert_eq!([Some("11"), Some("12")].map(default), ["INVALID_CONFIG", "NONE"]);
 }
 
 #[test]

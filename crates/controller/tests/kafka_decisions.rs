@@ -12,6 +12,7 @@ use quorate_config::ControllerSettings;
 use quorate_controller::decide::{
     broker_changes, directories, elections, isr, partitions, reassign, topics,
 };
+use quorate_controller::reassignment::only_reorders;
 use quorate_controller::{
     ControllerConfig, Draft, Env, Heartbeats, RaftView, RequestContext, TokenSecrets,
 };
@@ -165,6 +166,10 @@ impl Story {
                 let request =
                     AnyRequest::decode(api, version, bytes(words[2])).expect("Kafka's bytes");
                 let expected = AnyResponse::decode(api, version, bytes(answer.expect("an answer")));
+                if kafka.is_empty() && self.reorders_unregistered_broker(&request) {
+                    // Only Kafka refuses that (docs/differences.md).
+                    continue;
+                }
                 let (response, local) = self.answer(version, &request);
                 let expected = outcome(expected.expect("Kafka's bytes"));
                 let about = format!("{api:?} {request:?}");
@@ -186,6 +191,17 @@ impl Story {
             }
         }
         wrong
+    }
+
+    fn reorders_unregistered_broker(&self, request: &AnyRequest) -> bool {
+        let AnyRequest::AlterPartitionReassignments(request) = request else { return false };
+        let (topics, cluster) = (&self.image.topics, &self.image.cluster);
+        let (topic, asked) = (&request.topics[0].name, &request.topics[0].partitions[0]);
+        let target = NodeId::list(asked.replicas.as_deref().unwrap_or_default());
+        let partition =
+            topics.by_name(topic).and_then(|it| topics.partition(it.id, asked.partition_index));
+        partition.is_some_and(|it| only_reorders(it, &target))
+            && target.iter().any(|id| cluster.broker(*id).is_none())
     }
 
     fn count(&mut self, what: &str) {

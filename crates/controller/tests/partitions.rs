@@ -377,6 +377,20 @@ fn invalid_reassignments_are_rejected() {
 }
 
 #[test]
+fn new_order_may_name_an_unregistered_broker() {
+    let mut desk = desk();
+    with_partition(&mut desk, 0, &[99, 1, 2], &[1, 2]);
+    for refused in [[99, 1, 2], [3, 99, 1], [1, 1, 99]] {
+        let (error, _) = reassign(&mut desk, "foo", 0, Some(&refused), false);
+        assert_eq!(error, "INVALID_REPLICA_ASSIGNMENT", "{refused:?}");
+    }
+    assert_eq!(reassign(&mut desk, "foo", 0, Some(&[2, 99, 1]), false).0, "NONE");
+    let now = partition(&desk, 0);
+    assert_eq!((now.replicas(), now.is_reassigning()), (&[2, 99, 1].map(NodeId)[..], false));
+    assert_eq!(now.directory_on(NodeId(2)), Some(directory(2, 0)));
+}
+
+#[test]
 fn test_reassign_partitions_and_list_them() {
     let mut desk = desk();
     with_partition(&mut desk, 0, &[1, 2], &[1, 2]);

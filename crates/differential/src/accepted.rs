@@ -3,7 +3,7 @@
 
 use quorate_base::{NodeId, Uuid};
 use quorate_controller::cluster_view::directory_is_online;
-use quorate_controller::reassignment::Reassignment;
+use quorate_controller::reassignment::{Reassignment, only_reorders};
 use quorate_metadata::{ConfigResourceKind, Image, Partition};
 use quorate_protocol::messages::{
     AlterConfigsRequest, AlterPartitionReassignmentsRequest, AssignReplicasToDirsRequest,
@@ -35,6 +35,10 @@ pub enum What {
 /// Finds the accepted difference that this request can cause, given the equal metadata before it.
 pub fn accepted(request: &AnyRequest, before: &Image) -> Option<Accepted> {
     let (what, reason) = match request {
+        AnyRequest::AlterPartitionReassignments(it) if reorders_unusable_broker(it, before) => (
+            Some(What::Rest),
+            "a new order of the same replicas may name a cordoned or unregistered broker",
+        ),
         AnyRequest::AlterPartitionReassignments(it) => (
             topics(reassigned_over(it, before)),
             "a new reassignment adds or removes nothing where another one does",
@@ -154,6 +158,18 @@ fn with_overdue_move(request: &AssignReplicasToDirsRequest, before: &Image) -> V
     });
     let ids = BTreeSet::from_iter(topics.map(|it| it.topic_id));
     ids.into_iter().filter_map(|id| Some(KStr::from(&before.topics.by_id(id)?.name))).collect()
+}
+
+fn reorders_unusable_broker(request: &AlterPartitionReassignmentsRequest, before: &Image) -> bool {
+    let is_unusable = |id: &NodeId| before.cluster.broker(*id).is_none_or(|it| it.is_cordoned());
+    request.topics.iter().any(|topic| {
+        let id = before.topics.by_name(&topic.name).map(|it| it.id);
+        topic.partitions.iter().any(|it| {
+            let target = NodeId::list(it.replicas.as_deref().unwrap_or_default());
+            let partition = id.and_then(|id| before.topics.partition(id, it.partition_index));
+            partition.is_some_and(|it| only_reorders(it, &target)) && target.iter().any(is_unusable)
+        })
+    })
 }
 
 fn reassigned_over(request: &AlterPartitionReassignmentsRequest, before: &Image) -> Vec<KStr> {

@@ -13,9 +13,11 @@ use std::collections::BTreeMap;
 
 type Values = BTreeMap<Str, Str>;
 
-/// Kafka accepts less, but an entry of the time index needs 12 bytes, and the header of a record 14.
+/// An entry of the time index.
+const INDEX_ENTRY_BYTES: i64 = 12;
+/// Kafka accepts less, but a log needs room for one such entry, and for the header of a record.
 const USABLE_SIZES: [(&str, i64); 2] =
-    [("segment.index.bytes", 12), ("internal.segment.bytes", 14)];
+    [("segment.index.bytes", INDEX_ENTRY_BYTES), ("internal.segment.bytes", 14)];
 
 /// The input of the checks in addition to the values.
 pub struct Context<'a> {
@@ -71,6 +73,10 @@ pub fn check(
             let mut changed = after.iter().filter(|(name, value)| before.get(*name) != Some(value));
             let wrong = changed.find_map(|(name, value)| match table::find_own_dynamic(name) {
                 Some(setting) => setting.check(value).err(),
+                None if name.as_str() == "log.index.size.max.bytes" => {
+                    let is_too_small = trimmed(value).parse().is_ok_and(|it: i64| it < INDEX_ENTRY_BYTES);
+                    is_too_small.then(|| too_small(name, INDEX_ENTRY_BYTES))
+                }
                 None => name.starts_with("quorate.").then(|| {
                     format!("{name} would have no effect: it is unknown, or Quorate reads it only from a controller's file.")
                 }),
@@ -81,6 +87,12 @@ pub fn check(
             invalid_request(format!("Unexpected resource type {}.", resource.kind))
         }
     }
+}
+
+fn too_small(name: &str, least: i64) -> String {
+    format!(
+        "{name} must be at least {least}. With less, brokers cannot create the log, and fail for other topics too."
+    )
 }
 
 fn check_broker_name(name: &str) -> Result<(), ApiError> {
@@ -154,9 +166,7 @@ fn check_topic(context: &Context<'_>, before: &Values, after: &Values) -> Result
             && values.number(name) < *least
     };
     if let Some((name, least)) = USABLE_SIZES.iter().find(is_too_small) {
-        return invalid_config(format!(
-            "{name} must be at least {least}. With less, brokers cannot create the log, and fail for other topics too."
-        ));
+        return invalid_config(too_small(name, *least));
     }
     if context.image.is_migrating()
         && let Some(name) = TOPIC_SETTINGS_WITHOUT_ZOOKEEPER.iter().find(|it| values.is_true(it))

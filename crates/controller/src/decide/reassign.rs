@@ -5,7 +5,7 @@ use crate::decide::refusal::{ApiError, code_and_text, cut_name};
 use crate::new_partitions::{self, MAX_REPLICAS_PER_REQUEST};
 use crate::partition_change::{Election, PartitionChange};
 use crate::placement;
-use crate::reassignment::{Reassignment, Revert};
+use crate::reassignment::{Reassignment, Revert, only_reorders};
 use crate::{Draft, Env, MAX_RECORDS_PER_USER_OP, RequestContext};
 use quorate_base::NodeId;
 use quorate_metadata::{Image, Partition, Topic};
@@ -104,11 +104,14 @@ fn alter(
     match &requested.replicas {
         None => cancel(view, topic, index, partition),
         Some(target) => {
-            placement::validate_manual(view, &NodeId::list(target), None)?;
-            if !allow_replication_factor_change {
-                validate_same_factor(partition, &NodeId::list(target))?;
+            let target = NodeId::list(target);
+            if !only_reorders(partition, &target) {
+                placement::validate_manual(view, &target, None)?;
             }
-            Ok(change(view, topic, index, partition, &NodeId::list(target)))
+            if !allow_replication_factor_change {
+                validate_same_factor(partition, &target)?;
+            }
+            Ok(change(view, topic, index, partition, &target))
         }
     }
 }
