@@ -231,6 +231,7 @@ impl Raft {
         };
         self.note_later_member(cx, epoch, partition.voter_directory_id);
         self.note_fellow_voter(leader, epoch);
+        self.note_calling_leader(cx, (leader, epoch), partition.voter_directory_id);
         let is_me = !self.is_looking_before_leading()
             && !self.spares_earlier_leader(epoch)
             && !self.hides_recovery_from(epoch)

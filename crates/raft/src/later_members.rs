@@ -141,17 +141,21 @@ impl Raft {
             && ids.any(|id| id != self.config.node_id && self.has_known_directory(id))
     }
 
-    /// Whether a leader has been the only voter since an offset after which this replica has committed other voters. Then that
-    /// leader runs on an old copy, however long its log has become since.
+    /// Whether a leader has had the same voters since an offset after which this replica has committed other ones. Then that
+    /// leader runs on an old copy, or was formatted again, however long its log has become since.
     pub(crate) fn has_outgrown(&self, described: &PartitionData) -> bool {
         let floor = self.committed_floor();
         let committed_voters = match self.kraft_version() {
             0 => self.current_list().len(),
             _ => self.history.at(floor).len(),
         };
-        alone_since(described).is_some_and(|it| it <= floor)
-            && committed_voters > 1
-            && !mutated!(self, TrustsOldLoneVoter)
+        let is_old_copy =
+            alone_since(described).is_some_and(|it| it <= floor) && committed_voters > 1;
+        let lacks_change = last_change(described).is_some_and(|it| it < floor)
+            && self.kraft_version_at(floor) > 0
+            && !self.lost_committed_records()
+            && committed_voters != described.current_voters.len();
+        (is_old_copy || lacks_change) && !mutated!(self, TrustsOldLoneVoter)
     }
 
     /// A node calls this replica by the id of its directory. If this replica is the only voter, the configured controllers are

@@ -166,7 +166,7 @@ impl Raft {
         if let Some(why) = &self.leaderless.outdated_voter {
             return format!("But {why}");
         }
-        if let Some(why) = self.why_uncounted() {
+        if let Some(why) = self.why_left_to_later_voters(now).or_else(|| self.why_uncounted()) {
             return format!("But {why}");
         }
         let ids = |wanted: &[Option<LastResponse>]| -> Vec<NodeId> {

@@ -20,6 +20,7 @@ mod event;
 mod fetch;
 mod follower;
 mod founder;
+mod grown_quorum;
 mod handler;
 mod identity;
 mod kraft_version;

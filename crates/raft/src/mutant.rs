@@ -130,6 +130,10 @@ pub enum Mutant {
     MisreadsEarlierFetch,
     /// An empty voter of a static quorum copies from a leader that has never called it.
     CopiesFromStranger,
+    /// The empty first voters of a grown quorum take it for new, although a later voter calls them.
+    FoundsNextToGrownQuorum,
+    /// Their second quorum keeps electing leaders while the real one calls them.
+    OutbidsGrownQuorum,
     /// In the node, not in raft: a leader that resigns treats its uncommitted decisions as committed.
     StaleImageAfterResigning,
 }

@@ -116,6 +116,7 @@ pub struct Raft {
     pub(crate) clock: crate::clock_difference::ClockDifference,
     /// Used while this replica is the only voter.
     pub(crate) lone_voter: LoneVoter,
+    pub(crate) grown_quorum: crate::grown_quorum::GrownQuorum,
 }
 
 /// The time of a step, and the list for its actions.
@@ -219,6 +220,7 @@ impl Raft {
             leaderless: crate::leaderless::Leaderless::default(),
             clock: crate::clock_difference::ClockDifference::default(),
             lone_voter: LoneVoter::default(),
+            grown_quorum: crate::grown_quorum::GrownQuorum::default(),
             slow_disks: crate::slow_disks::SlowDisks::default(),
             calls: Calls::Arrive,
             has_topics: recovered.has_topics,

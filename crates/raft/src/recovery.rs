@@ -20,7 +20,7 @@
 //! Recovery ends when one of these is true:
 //!
 //! - All other voters are empty too, or were replaced by an empty directory, and none knows that it had records. The
-//!   quorum is new.
+//!   quorum is new, unless it has later voters (`grown_quorum.rs`).
 //! - Its log matches the leader's, and its disk holds everything below the leader's high watermark.
 //! - It has no leader, rule 4 would let it vote for its own log, and that log has all that it knew to be committed. So a
 //!   quorum continues if the logs of all voters were moved to new disks.
@@ -205,6 +205,13 @@ impl Raft {
         });
     }
 
+    /// This voter has ended its recovery by mistake.
+    pub(crate) fn recover_again(&mut self, cx: &mut Cx) {
+        self.recovery_due = Some(Lost::Log);
+        self.recover_as_voter(cx);
+        self.persist(cx);
+    }
+
     /// Whether this replica may fetch under its own id, so that the leader counts its fetches as acknowledgements. The
     /// voters that have responded must intersect every majority that this replica may have been part of. Then no leader
     /// that received an acknowledgement from it is newer than the epoch it has learned from them.
@@ -236,6 +243,7 @@ impl Raft {
     /// Whether the log is empty, and nothing shows that it ever had records.
     fn may_be_new(&self) -> bool {
         self.log.end() == NOTHING
+            && !self.knows_existing_quorum()
             && (!self.lost_committed_records() || mutated!(self, TakesDeletedLogForNew))
     }
 

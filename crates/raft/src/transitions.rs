@@ -437,6 +437,7 @@ impl Raft {
             return false;
         }
         if let Some(id) = leader {
+            self.note_existing_quorum(cx, id, epoch);
             if epoch == self.epoch && self.epoch_leader.is_some_and(|known| known != id) {
                 // One epoch cannot have two leaders, so a node has lost its state. Keep the known leader.
                 return false;

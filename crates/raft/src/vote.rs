@@ -104,6 +104,9 @@ impl Raft {
         self.note_fellow_voter(sender, epoch);
         let remote =
             OffsetAndEpoch { offset: request.last_offset, epoch: request.last_offset_epoch };
+        if remote.offset > 0 {
+            self.note_existing_quorum(cx, sender, epoch);
+        }
         let is_me = !self.note_grown_quorum(cx.now.time, (sender, epoch), remote)
             && !self.is_looking_before_leading()
             && !self.hides_recovery_from(epoch)
@@ -205,6 +208,9 @@ impl Raft {
         remote: OffsetAndEpoch,
         pre: bool,
     ) -> bool {
+        if self.leaves_election_to_later_voters(now, candidate.id, remote) {
+            return false;
+        }
         if let Some(response) = self.vote_while_recovering(remote, pre) {
             return response;
         }
@@ -456,7 +462,10 @@ impl AsCandidate<'_> {
     }
 
     fn pre_vote_won(&mut self, cx: &mut Cx) {
-        if self.lets_others_go_first(cx.now.time) {
+        let (now, me) = (cx.now.time, self.config.node_id);
+        if self.leaves_election_to_later_voters(now, me, self.log.end())
+            || self.lets_others_go_first(now)
+        {
             *self.failed_elections_mut() += 1;
             return self.election_over(cx);
         }

@@ -10,6 +10,7 @@ mod copied_voter;
 mod endpoints;
 mod fast_failover;
 mod found_by_seeds;
+mod grown_quorum;
 mod hostile_requests;
 mod identity;
 mod kip_595;

@@ -5,10 +5,7 @@
 use crate::replica::*;
 use quorate_protocol::UnknownTags;
 use quorate_protocol::messages::fetch_response::{PartitionData, SnapshotId};
-
-/// The tagged field in which Quorate's leaders name the voters that they have known.
-const VOTER_DIRECTORIES: u32 = 20_480;
-const ALONE_SINCE: u32 = 20_486;
+use quorate_protocol::own_tags::{ALONE_SINCE, SEVERAL_UNTIL, VOTER_DIRECTORIES};
 
 #[test]
 fn new_quorum_with_a_known_directory_id_replaces_nothing() {
@@ -54,6 +51,27 @@ fn second_voter_takes_no_snapshot_from_a_leader_that_never_knew_it() {
     assert!(takes_snapshot_as(two(), &[key(1), key(3), key(4)], None));
 }
 
+/// The first three voters of five were formatted with the original command, and have written a snapshot.
+#[test]
+fn later_voter_takes_no_snapshot_from_formatted_first_voters() {
+    let takes = |last_change: i64| {
+        let five = Setup {
+            voters: (1..=5).map(NodeId).collect(),
+            committed: Some(at(10, 4)),
+            ..Setup::default()
+        };
+        let PeerResponse::DescribeQuorum(mut first) = describes_three(&[3, 4, 5].map(key), None)
+        else {
+            unreachable!()
+        };
+        let several = [&90i64.to_be_bytes()[..], &6i32.to_be_bytes(), &last_change.to_be_bytes()];
+        first.topics[0].partitions[0].unknown_tags.insert(SEVERAL_UNTIL, several.concat().into());
+        takes_snapshot_of(five, &PeerResponse::DescribeQuorum(first))
+    };
+    assert!(!takes(2));
+    assert!(takes(10), "the others were removed after this log ended");
+}
+
 fn takes_snapshot_of_three(known: &[ReplicaKey]) -> bool {
     takes_snapshot(known, None)
 }
@@ -64,6 +82,10 @@ fn takes_snapshot(known: &[ReplicaKey], alone_since: Option<i64>) -> bool {
 }
 
 fn takes_snapshot_as(setup: Setup, known: &[ReplicaKey], alone_since: Option<i64>) -> bool {
+    takes_snapshot_of(setup, &describes_three(known, alone_since))
+}
+
+fn takes_snapshot_of(setup: Setup, described: &PeerResponse) -> bool {
     let (mut one, _) = Setup { dynamic: true, state: Some(epoch(4)), ..setup }.start();
     one.ignores_describe = true;
     let offer = PartitionData {
@@ -80,7 +102,7 @@ fn takes_snapshot_as(setup: Setup, known: &[ReplicaKey], alone_since: Option<i64
                 PeerRequest::FetchSnapshot(_) => return true,
                 PeerRequest::Fetch(_) => next.extend(one.respond_to_fetch(rpc, offer.clone())),
                 PeerRequest::DescribeQuorum(_) => {
-                    next.extend(one.respond(rpc, describes_three(known, alone_since)));
+                    next.extend(one.respond(rpc, described.clone()));
                 }
                 _ => {}
             }

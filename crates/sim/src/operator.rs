@@ -8,6 +8,7 @@ mod advertised;
 mod clean_up;
 mod disks;
 mod empty_voter;
+mod first_voters;
 mod hostile;
 mod late_network;
 mod names;
@@ -79,6 +80,8 @@ pub enum Mistake {
     UpgradesAfterLostDisk,
     /// Most or all voters get disks that need hundreds of milliseconds for each sync.
     UsesSlowDisks,
+    /// The two first voters of five lose their disks, and are formatted with the original command.
+    FormatsFirstVoters,
 }
 
 impl Mistake {
@@ -111,11 +114,23 @@ impl Mistake {
         ("restores-one-voter", Mistake::RestoresOneVoter),
         ("recovers-unreachable", Mistake::RecoversUnreachable),
         ("starts-former-voters", Mistake::StartsFormerVoters),
+        ("formats-first-voters", Mistake::FormatsFirstVoters),
     ];
 
+    /// So many mistakes were there from the start.
+    const FIRST_COUNT: usize = 27;
+
     fn draw(p: &mut Prng) -> Mistake {
-        let (_, mistake) = pick(p, Mistake::ALL);
+        let (_, mistake) = pick(p, &Mistake::ALL[..Mistake::FIRST_COUNT]);
         *mistake
+    }
+
+    /// Each later mistake takes its share of the seeds, so that the other seeds keep their runs. Tests replay some of them.
+    fn later(seed: u64) -> Option<Mistake> {
+        let mut later = Mistake::ALL.iter().enumerate().skip(Mistake::FIRST_COUNT);
+        let takes =
+            |index: usize| Prng::new(seed ^ (index as u64) << 40).chance(1, index as u64 + 1);
+        later.rfind(|(index, _)| takes(*index)).map(|(_, it)| it.1)
     }
 
     /// The kind of quorum that this mistake needs.
@@ -124,6 +139,7 @@ impl Mistake {
             Mistake::FormatsAlone
             | Mistake::MovesTwoVoters
             | Mistake::FormatsWithOldId
+            | Mistake::FormatsFirstVoters
             | Mistake::PutsFirstDiskBack
             | Mistake::StartsFormerVoters
             | Mistake::AddsWrongVoter => Some(Voters::Dynamic),
@@ -139,7 +155,10 @@ impl Mistake {
     fn needs_late_repair(self) -> bool {
         matches!(
             self,
-            Mistake::PutsFirstDiskBack | Mistake::AddsWrongVoter | Mistake::UsesSlowDisks
+            Mistake::PutsFirstDiskBack
+                | Mistake::AddsWrongVoter
+                | Mistake::UsesSlowDisks
+                | Mistake::FormatsFirstVoters
         ) || self.is_recovery_without_faults()
     }
 
@@ -183,7 +202,7 @@ impl Options {
     /// The same run with an operator who makes that mistake, or one that is drawn, and sometimes a second.
     pub fn mistaken(mut self, only: Option<Mistake>) -> Options {
         let p = &mut Prng::new(self.seed ^ 0x6f70_6572_6174_6f72);
-        let first = only.unwrap_or_else(|| Mistake::draw(p));
+        let first = only.or(Mistake::later(self.seed)).unwrap_or_else(|| Mistake::draw(p));
         self.mistakes = vec![first];
         let voters = first.voters().unwrap_or(self.voters);
         let second = Mistake::draw(p);
@@ -204,7 +223,12 @@ impl Options {
         if first == Mistake::ListsItself {
             self.voter_count = 2;
         }
-        if matches!(first, Mistake::PutsFirstDiskBack | Mistake::UpgradesAfterLostDisk) {
+        if matches!(
+            first,
+            Mistake::PutsFirstDiskBack
+                | Mistake::UpgradesAfterLostDisk
+                | Mistake::FormatsFirstVoters
+        ) {
             // These need several steps in a working quorum.
             self.trouble = Duration::from_secs(30);
             self.fault_pause = Duration::from_secs(5);
@@ -213,6 +237,9 @@ impl Options {
         if first == Mistake::FormatsWithOldId {
             // For an observer, one known directory is enough. It has promised nothing.
             self.observer_count = 0;
+        }
+        if first == Mistake::FormatsFirstVoters {
+            (self.voter_count, self.observer_count) = (2, 3);
         }
         if first == Mistake::AddsWrongVoter {
             self.voter_count = *pick(p, &[1, 1, 2, 3]);
@@ -303,6 +330,7 @@ pub struct Operator {
     /// That voter also loses its vote files, soon after its next start.
     removes_votes_of: Option<NodeId>,
     late_network: Option<late_network::LateNetwork>,
+    has_formatted_first_voters: bool,
     /// No voter has a log any more.
     pub has_removed_all_logs: bool,
 }
@@ -329,6 +357,7 @@ impl Operator {
             removed: None,
             removes_votes_of: None,
             late_network: None,
+            has_formatted_first_voters: false,
             has_removed_all_logs: false,
         }
     }
@@ -354,7 +383,9 @@ impl World {
                     self.options.trouble - Duration::from_millis(self.operator.prng.below(8000))
                 }
                 // The log of a new quorum grows slowly, and has to become the longer one.
-                Mistake::FormatsWithOldId => Duration::from_millis(self.operator.prng.below(3000)),
+                Mistake::FormatsWithOldId | Mistake::FormatsFirstVoters => {
+                    Duration::from_millis(self.operator.prng.below(3000))
+                }
                 _ => Duration::from_millis(3000 + self.operator.prng.below(last)),
             };
             self.schedule_in(pause, SimEvent::Mistake(mistake));
@@ -405,6 +436,7 @@ impl World {
             Mistake::AddsWrongVoter => self.add_wrong_voter(),
             Mistake::UpgradesAfterLostDisk => self.upgrade_after_lost_disk(),
             Mistake::UsesSlowDisks => self.use_slow_disks(),
+            Mistake::FormatsFirstVoters => self.format_first_voters(),
         }
     }
 

@@ -32,7 +32,13 @@ fn seeds_that_once_failed_are_clean() {
 
 #[track_caller]
 fn assert_passes_with_mistakes(seed: u64) {
-    let outcome = run(&Options::draw(seed).mistaken(None), false);
+    let options = Options::draw(seed).mistaken(None);
+    assert_ne!(
+        options.mistakes,
+        [Mistake::FormatsFirstVoters],
+        "a later mistake has taken this seed"
+    );
+    let outcome = run(&options, false);
     assert!(outcome.failure.is_none(), "{}", outcome.failure.expect("some").report);
 }
 

@@ -117,6 +117,7 @@ impl World {
     /// A backup lacks acknowledged records, so the intact voters must not elect the voter that was restored.
     pub fn check_may_lead(&self, id: NodeId) {
         self.check_has_looked(id);
+        self.check_founds_nothing(id);
         let is_backup = self.operator.restored == Some(id) && !self.invariants.is_in_cluster(id);
         assert!(
             !is_backup || !self.options.mistakes.contains(&Mistake::RestoresOneVoter),

@@ -18,6 +18,9 @@ impl World {
     /// Checks that the other voters commit, and that a quorum that exists by mistake gives way if it can find them.
     pub fn work_without_repair(&mut self) {
         let mistake = self.options.mistakes[0];
+        if mistake == Mistake::FormatsFirstVoters {
+            return self.work_next_to_first_voters();
+        }
         if self.is_made_without_faults(mistake) {
             self.wait_until("no voter is missing", |world| {
                 let commits = |id| world.high_watermark(id).is_some();
