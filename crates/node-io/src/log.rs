@@ -28,7 +28,18 @@ pub fn sync(log: &mut LogWriter, written: OffsetAndEpoch) -> Result<Event, Stora
 
 /// Truncates the log durably at the point where it diverges from the leader's. If that point is inside a batch, one of
 /// the logs is damaged, and this one cannot follow the leader's.
-pub fn truncate(log: &mut LogWriter, to: OffsetAndEpoch) -> Result<(), StorageError> {
+///
+/// It refuses to empty the log unless the last committed mark was saved. The next start would take that log for deleted.
+pub fn truncate(
+    log: &mut LogWriter,
+    to: OffsetAndEpoch,
+    is_mark_saved: bool,
+) -> Result<(), StorageError> {
+    if to.offset == 0 && !is_mark_saved {
+        let why = "the leader lacks all records of this log, but quorate.committed cannot be written. The log is unchanged. Check \
+                   this disk and its free space, and start this node again";
+        return Err(StorageError::Invalid(why.to_owned()));
+    }
     let end = log.truncate_to(to.offset)?;
     if end == to.offset {
         return Ok(());

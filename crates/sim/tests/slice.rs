@@ -62,6 +62,12 @@ fn former_voter_starts_after_a_much_later_epoch() {
 }
 
 #[test]
+fn full_disk_empties_no_log() {
+    assert_passes_with_mistakes(945_009);
+    assert_passes_with_mistakes(1_000_735);
+}
+
+#[test]
 fn voter_that_was_just_added_keeps_its_log() {
     let outcome = run(&Options::draw(933).mistaken(Some(Mistake::PutsFirstDiskBack)), false);
     assert!(outcome.failure.is_none(), "{}", outcome.failure.expect("some").report);

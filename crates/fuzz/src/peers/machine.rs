@@ -252,7 +252,7 @@ impl NodeUnderTest {
                 assert!(to.offset >= committed, "{committed} is committed, and cut at {to}");
                 // The storage does not know the single batches from before the start, so it may refuse to truncate
                 // there. Then the node stops.
-                self.stopped |= quorate_node_io::truncate(&mut self.log, to).is_err();
+                self.stopped |= quorate_node_io::truncate(&mut self.log, to, true).is_err();
             }
             Action::Send { rpc, to, request, .. } => {
                 self.calls.push_back(Call { rpc, to, request });

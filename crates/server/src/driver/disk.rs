@@ -230,7 +230,8 @@ fn work(
                 files.now(log)?;
                 marks.flush();
                 keep_truncated(log, to);
-                quorate_node_io::truncate(log, to)?;
+                let is_mark_saved = telemetry.unwritable.borrow().is_none();
+                quorate_node_io::truncate(log, to, is_mark_saved)?;
                 let _ = done.send(());
             }
             Job::Reset { to, done } => {

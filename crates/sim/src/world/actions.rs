@@ -167,10 +167,6 @@ impl World {
             return self.stop(id, "stops, as its log cannot be truncated");
         }
         let disk = process.disk.clone();
-        if to.offset == 0 && process.unsaved_mark.is_some() {
-            // Its next start may take the log for deleted. Another lost disk would then be the second one.
-            self.hosts.get_mut(&id).expect("it exists").counts = false;
-        }
         if to.offset == 0 && !self.hosts[&id].disk_ails {
             let mark = self.saved_mark(id).unwrap_or_default();
             assert!(
@@ -179,7 +175,7 @@ impl World {
             );
         }
         let process = self.process(id).expect("it acts");
-        match quorate_node_io::truncate(&mut process.log, to) {
+        match quorate_node_io::truncate(&mut process.log, to, process.unsaved_mark.is_none()) {
             Ok(()) => {
                 process.written = None;
                 self.invariants.of(id).cut(id, to.offset);
