@@ -20,7 +20,7 @@ pub use partition::{Checked, Checker};
 pub use replicas::Replicas;
 pub use sample::Sample;
 pub use target::{Cluster, FindError, Target, find};
-pub use wrong_copies::{check_deletions, wrong_copies};
+pub use wrong_copies::wrong_copies;
 
 /// Milliseconds since 1970.
 fn now_ms() -> i64 {

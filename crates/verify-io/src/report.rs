@@ -1,6 +1,6 @@
 //! Describes what a comparison found.
 
-use crate::{Checked, Target, check_deletions, wrong_copies};
+use crate::{Checked, Target, wrong_copies};
 use quorate_base::NodeId;
 use quorate_verify::{Difference, Held, Kind};
 use serde_json::{Value, json as object};
@@ -129,7 +129,7 @@ fn effect(it: &Difference, target: &Target, checked: &Checked) -> String {
             format!("consumers {seen} if they read from {}", brokers(odd))
         }
         Some(leader) if odd.contains(&leader) => {
-            let advice = match check_deletions(checked).and(wrong_copies(target, checked)) {
+            let advice = match wrong_copies(target, checked, false) {
                 Ok(wrong) => {
                     let good = target.replicas.iter().copied().filter(|id| !wrong.contains(id));
                     format!("let a good replica lead first ({})", brokers(good))

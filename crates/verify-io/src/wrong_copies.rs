@@ -7,7 +7,13 @@ use quorate_verify::{Cleanup, Difference, Held, Kind};
 use std::collections::BTreeSet;
 
 /// The copies to replace. Fails unless another one is known to be good everywhere.
-pub fn wrong_copies(target: &Target, checked: &Checked) -> Result<BTreeSet<NodeId>, String> {
+///
+/// With `trusts_majority`, a minority that lacks records of a compacted topic has lost them. It may be the only one to have seen their deletion.
+pub fn wrong_copies(
+    target: &Target,
+    checked: &Checked,
+    trusts_majority: bool,
+) -> Result<BTreeSet<NodeId>, String> {
     if let Some(why) = checked.unfinished.first() {
         return Err(format!(
             "it was not compared to the end, so nobody knows which copies are good. {why}"
@@ -59,11 +65,14 @@ pub fn wrong_copies(target: &Target, checked: &Checked) -> Result<BTreeSet<NodeI
         ));
     }
     check_election(target, checked, &wrong)?;
+    if !trusts_majority {
+        check_deletions(checked)?;
+    }
     Ok(wrong)
 }
 
 /// Fails if the minority may be right: it lacks records of a compacted topic, and the others may have missed their deletion.
-pub fn check_deletions(checked: &Checked) -> Result<(), String> {
+fn check_deletions(checked: &Checked) -> Result<(), String> {
     let lacking = |it: &Difference| {
         Vec::from_iter(
             it.odd().into_iter().filter(|id| it.copies.get(id) == Some(&Held::Compacted)),
@@ -129,7 +138,7 @@ mod tests {
         let differences = (0..).zip(copies).map(difference).collect();
         let stuck = stuck.iter().map(|it| (NodeId(*it), String::new())).collect();
         let checked = Checked { differences, stuck, ..Default::default() };
-        wrong_copies(&target, &checked).map(|it| it.into_iter().map(|it| it.0).collect())
+        wrong_copies(&target, &checked, true).map(|it| it.into_iter().map(|it| it.0).collect())
     }
 
     #[test]
@@ -152,7 +161,7 @@ mod tests {
         };
         let is_repaired = |ids: &[i32]| {
             let stuck = ids.iter().map(|id| (NodeId(*id), String::new())).collect();
-            wrong_copies(&target, &Checked { stuck, ..Default::default() }).is_ok()
+            wrong_copies(&target, &Checked { stuck, ..Default::default() }, false).is_ok()
         };
         assert_eq!([is_repaired(&[2]), is_repaired(&[2, 3])], [true, false]);
     }

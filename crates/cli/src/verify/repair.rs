@@ -8,7 +8,7 @@ use quorate_client::Options;
 use quorate_operations::{MoveLimits, Parameters};
 use quorate_verify::Kind;
 use quorate_verify_io::report::{brokers, offsets};
-use quorate_verify_io::{Checked, Target, check_deletions, wrong_copies};
+use quorate_verify_io::{Checked, Target, wrong_copies};
 
 /// What the user wants.
 pub struct Repair {
@@ -40,9 +40,7 @@ impl Repair {
             let same = same.ok_or_else(|| {
                 "it has changed since it was compared. Repeat the command".to_owned()
             });
-            let deletions = if self.trusts_majority { Ok(()) } else { check_deletions(checked) };
-            let wrong = same.and_then(|it| wrong_copies(it, checked));
-            match wrong.and_then(|wrong| deletions.map(|()| wrong)) {
+            match same.and_then(|it| wrong_copies(it, checked, self.trusts_majority)) {
                 Ok(wrong) => {
                     repaired.push((target, checked, wrong.clone()));
                     replicas.extend(wrong.into_iter().map(|broker| WrongReplica {
