@@ -6,7 +6,7 @@ use crate::copies::foreign_snapshot;
 use crate::{InspectOptions, Inspection, LogState, Relation, compare_logs, differences, inspect};
 use quorate_base::{Epoch, NodeId, Offset, OffsetAndEpoch, RECOVERY_EPOCH_GAP, Uuid};
 use quorate_metadata::{Image, Partition};
-use quorate_storage::{EPOCH_CHECKPOINT, PARTITION_METADATA};
+use quorate_storage::{EPOCH_CHECKPOINT, PARTITION_METADATA, topic_in_partition_metadata};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -102,7 +102,7 @@ fn repeated_epoch(copy: &LogState, own: &LogState) -> Option<Epoch> {
 /// Whether the folder of a partition says that it belongs to this topic.
 fn is_of_topic(folder: &Path, id: Uuid) -> bool {
     let text = std::fs::read_to_string(folder.join(PARTITION_METADATA));
-    text.is_ok_and(|it| it.contains(&id.to_string()))
+    text.is_ok_and(|it| topic_in_partition_metadata(&it) == Some(&id.to_string()))
 }
 
 /// Judges the records from an offset on. A broker takes snapshots only of committed records.

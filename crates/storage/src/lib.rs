@@ -71,7 +71,7 @@ pub use node_dir::{
 pub use read_only_disk::ReadOnlyDisk;
 pub use recovery::{
     LogRecovery, PARTITION_METADATA, SnapshotFit, TornTail, ensure_partition_metadata, open_log,
-    remove_leftovers, segments_in, snapshot_fit,
+    remove_leftovers, segments_in, snapshot_fit, topic_in_partition_metadata,
 };
 pub use replaced_log::{REPLACED_DIR, RESET_MARKER, describe_replaced, replaced_prefix};
 pub use retention::{

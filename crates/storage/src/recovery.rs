@@ -276,6 +276,11 @@ pub fn ensure_partition_metadata(disk: &dyn Disk, dir: &Path) -> Result<(), Stor
     replace_file(disk, &dir.join(PARTITION_METADATA), text.as_bytes())
 }
 
+/// The topic id in the text of a `partition.metadata`, as it is written there.
+pub fn topic_in_partition_metadata(text: &str) -> Option<&str> {
+    text.lines().find_map(|line| line.strip_prefix("topic_id:")).map(str::trim)
+}
+
 /// Whether `partition.metadata` has content. Returns an error if it belongs to another topic.
 pub(crate) fn check_partition_metadata(disk: &dyn Disk, dir: &Path) -> Result<bool, StorageError> {
     let path = dir.join(PARTITION_METADATA);
@@ -283,7 +288,7 @@ pub(crate) fn check_partition_metadata(disk: &dyn Disk, dir: &Path) -> Result<bo
     let Some(text) = crate::disk::read_text(disk, &path)?.filter(|it| !it.is_empty()) else {
         return Ok(false);
     };
-    let found = text.lines().find_map(|line| line.strip_prefix("topic_id:")).map(str::trim);
+    let found = topic_in_partition_metadata(&text);
     if found == Some(topic_id.to_string().as_str()) {
         return Ok(true);
     }

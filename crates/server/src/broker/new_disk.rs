@@ -6,7 +6,9 @@ use quorate_ops::last_replicas::{
     Hold, hold, lost_only_replica, should_give_up_eligibility, without_running_replica,
 };
 use quorate_ops::what_if::TopicPartition;
-use quorate_storage::{FileDisk, META_PROPERTIES, MetaProperties, PARTITION_METADATA};
+use quorate_storage::{
+    FileDisk, META_PROPERTIES, MetaProperties, PARTITION_METADATA, topic_in_partition_metadata,
+};
 use serde_json::json;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -53,7 +55,7 @@ impl Listing {
         let entries = fs::read_dir(dir).into_iter().flatten().flatten();
         let replica = |it: fs::DirEntry| {
             let text = fs::read_to_string(it.path().join(PARTITION_METADATA)).ok()?;
-            let topic = text.split_once("topic_id:")?.1.trim().parse().ok()?;
+            let topic = topic_in_partition_metadata(&text)?.parse().ok()?;
             Some((it.file_name().into_string().ok()?, topic))
         };
         let folders = entries.filter_map(replica).collect();
@@ -135,6 +137,13 @@ impl DiskCheck {
             wait.first.clone(),
             Vec::from_iter(self.dirs.iter().map(|it| Listing::read(it, None))),
         );
+        if now[0].is_none() {
+            // Kafka would exit, unless the directory is repaired just before it looks. Then it would lead without a check.
+            return Err(format!(
+                "{} cannot be read. Check its disk, and that this user owns it",
+                self.dirs[0].join(META_PROPERTIES).display()
+            ));
+        }
         let lacks = |partition: &TopicPartition, directory| {
             let topic = view.image().topics.by_name(&partition.topic).map(|it| it.id);
             // Kafka creates no replica again while a directory has failed.
@@ -498,6 +507,14 @@ mod tests {
         fs::write(node.path("second").join(META_PROPERTIES), b"# caf\xe9\nversion=1").unwrap();
         node.check.dirs.push(node.path("second"));
         assert!(node.start().is_err());
+    }
+
+    #[test]
+    fn unreadable_first_directory_holds_the_broker() {
+        let node = Node::new();
+        let _ = fs::remove_file(node.path(META_PROPERTIES));
+        fs::create_dir(node.path(META_PROPERTIES)).unwrap();
+        assert!(node.start().unwrap_err().contains("cannot be read"));
     }
 
     #[test]
