@@ -74,6 +74,9 @@ fn replica_with_the_latest_records_leads() -> TestResult<()> {
     }
     elect(&cluster, &line)?.ends_with(0, "3 partition(s) have a leader")?;
 
+    elect(&cluster, &["--lost-brokers", "3", "--topic", "behind"])?
+        .ends_with(1, "Stop it BEFORE broker(s) 1 start")?;
+
     // Without a controller, nobody fences the dead leader.
     cluster.controller.kill();
     cluster.broker(3).kill();

@@ -79,6 +79,17 @@ impl Cluster {
         self.end(target, id).is_ok()
     }
 
+    /// The replicas of a partition that are not in its ISR.
+    pub fn out_of_sync(&mut self, target: &Target) -> Result<Vec<NodeId>, ClientError> {
+        let now = self.describe(target)?;
+        Ok(now
+            .replica_nodes
+            .iter()
+            .filter(|it| !now.isr_nodes.contains(it))
+            .map(|it| NodeId(*it))
+            .collect())
+    }
+
     /// The names of the partitions with a replica on one of these brokers, and without another leader.
     pub fn waiting_for(&mut self, lost: &[NodeId]) -> Result<BTreeSet<String>, Failure> {
         let is_lost = |id: &i32| lost.contains(&NodeId(*id));

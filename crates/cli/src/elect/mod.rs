@@ -47,11 +47,8 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     let (mut chosen, mut blocked) = (Vec::new(), 0);
     for target in &targets {
         if let Some(leader) = target.leader {
-            if lost.contains(&leader) && !cluster.responds(target, leader) {
-                outln!(
-                    "{target}: NO ELECTION: broker {leader} still counts as its leader. Keep it stopped, and try again when the quorum has \
-                     fenced it. If that takes more than a minute, quorate status says why"
-                );
+            if let Some(advice) = lost_leader_advice(&mut cluster, target, leader, &lost)? {
+                outln!("{target}: NO ELECTION: {advice}");
                 blocked += 1;
             }
             continue;
@@ -100,6 +97,31 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
              before you start a broker: the first one would lead"
         ))),
     }
+}
+
+/// What to do if a partition's leader is a lost broker, and another replica may still have what that lacks.
+fn lost_leader_advice(
+    cluster: &mut Cluster,
+    target: &Target,
+    leader: NodeId,
+    lost: &[NodeId],
+) -> Result<Option<String>, Failure> {
+    if !lost.contains(&leader) {
+        return Ok(None);
+    }
+    if !cluster.responds(target, leader) {
+        return Ok(Some(format!(
+            "broker {leader} still counts as its leader. Keep it stopped, and try again when the quorum has fenced it. If that takes more than \
+             a minute, quorate status says why"
+        )));
+    }
+    let mut others = cluster.out_of_sync(target)?;
+    others.retain(|id| !lost.contains(id));
+    Ok((!others.is_empty()).then(|| format!(
+        "broker {leader} runs and leads, although its replica is lost. Stop it BEFORE broker(s) {} start, which would delete what it lacks. \
+         Then start those, and repeat this command. If its replica is complete, leave it out of --lost-brokers",
+        list(&others)
+    )))
 }
 
 /// The next step is to start the lost brokers, and they then lead whatever still waits for them.
