@@ -3,7 +3,7 @@
 use crate::failure::Failure;
 use quorate_config::StorageConfig;
 use quorate_storage::{
-    Disk, FileDisk, META_PROPERTIES, METADATA_DIR, parse_segment_file_name,
+    Disk, FileDisk, META_PROPERTIES, METADATA_DIR, MetaProperties, parse_segment_file_name,
     parse_snapshot_file_name,
 };
 use std::collections::BTreeMap;
@@ -24,7 +24,8 @@ pub fn check(config: &StorageConfig) -> Result<(), Failure> {
 /// The same for a server. It waits for its own disk, and does without that of its broker.
 pub fn check_paths(config: &StorageConfig) -> Result<(), Failure> {
     config.log_dirs.iter().try_for_each(|it| check_not_the_log(it))?;
-    check_distinct(config)
+    check_distinct(config)?;
+    check_log_is_here(config)
 }
 
 /// The directories of a node, with those of a combined node's broker.
@@ -48,32 +49,59 @@ pub fn check_none_hangs<'a>(dirs: impl IntoIterator<Item = &'a PathBuf>) -> Resu
     })
 }
 
-/// For a start. `format` makes all of a node's directories alike, so static voters would begin an empty quorum in any of them. This
-/// refuses a directory that was not the one with the log before, and marks the node's other directories.
-pub fn keep_metadata_dir(config: &StorageConfig) -> Result<(), Failure> {
-    let (own, mark) = (&config.metadata_dir, config.metadata_dir.join(LOG_ELSEWHERE));
-    match std::fs::read_to_string(&mark) {
-        // Without the mark, a later loss of this log is reported like any other.
-        Ok(_) if has_log_files(&own.join(METADATA_DIR)) => drop(std::fs::remove_file(&mark)),
-        Ok(former) => {
-            return Err(Failure::usage(format!(
-                "{} has no metadata log. This node has kept that in {}. Name that directory in metadata.log.dir again, or move the log here with \
-                 its quorate.* files. Only if it is lost for good, delete {}, and see \"A disk is lost\" in docs/guide/drills.md",
-                own.display(),
-                former.trim(),
-                mark.display()
-            )));
-        }
-        Err(_) => {}
-    }
-    let is_formatted = |dir: &Path| dir.join(META_PROPERTIES).exists();
+/// For a start, once it has the lock. `format` makes all of a node's directories alike, so voters would begin an empty quorum in any of
+/// them. This marks the node's directories without the log.
+pub fn mark_other_directories(config: &StorageConfig) {
+    let own = &config.metadata_dir;
+    // Without the mark, a later loss of this log is reported like any other.
+    let _ = std::fs::remove_file(own.join(LOG_ELSEWHERE));
+    let owner = |dir: &Path| {
+        MetaProperties::load(&FileDisk, dir).ok().flatten().map(|it| (it.cluster_id, it.node_id))
+    };
+    let Some(node) = owner(own).filter(|it| it.1 == config.node_id) else { return };
     let others =
-        config.log_dirs.iter().filter(|it| *it != own && is_formatted(own) && is_formatted(it));
+        config.log_dirs.iter().filter(|it| *it != own && owner(it).as_ref() == Some(&node));
     for dir in others.filter(|it| !has_log_files(&it.join(METADATA_DIR))) {
         // A controller needs nothing else of that directory, so it may be read-only.
         let _ = std::fs::write(dir.join(LOG_ELSEWHERE), format!("{}\n", own.display()));
     }
-    Ok(())
+}
+
+/// The marks in the node's directories, and where each says that the log is.
+fn marks(config: &StorageConfig) -> impl Iterator<Item = (PathBuf, PathBuf)> {
+    config.log_dirs.iter().filter_map(|dir| {
+        let mark = dir.join(LOG_ELSEWHERE);
+        let named = std::fs::read_to_string(&mark).ok()?;
+        Some((mark, named.trim_end_matches('\n').into()))
+    })
+}
+
+/// Refuses a metadata directory without a log if the node has kept that in another one.
+fn check_log_is_here(config: &StorageConfig) -> Result<(), Failure> {
+    let own = &config.metadata_dir;
+    let elsewhere = marks(config).find(|(mark, named)| named != own || mark.parent() == Some(own));
+    match elsewhere.filter(|_| !has_log_files(&own.join(METADATA_DIR))) {
+        Some((mark, former)) => Err(missing_log(own, &mark, &former)),
+        None => Ok(()),
+    }
+}
+
+/// For `format`, if an unformatted metadata directory could begin a quorum. Fails if this node has had a log.
+pub fn check_never_had_log(config: &StorageConfig) -> Result<(), Failure> {
+    marks(config)
+        .next()
+        .map_or(Ok(()), |(mark, former)| Err(missing_log(&config.metadata_dir, &mark, &former)))
+}
+
+fn missing_log(own: &Path, mark: &Path, former: &Path) -> Failure {
+    Failure::usage(format!(
+        "{} has no metadata log. This node has kept that in {}. Mount that disk, and name it in metadata.log.dir. Or move all its content \
+         here, with {META_PROPERTIES}, and take it out of the configuration. Only if it is lost for good, delete {}, and see \"A disk is \
+         lost\" in docs/guide/drills.md",
+        own.display(),
+        former.display(),
+        mark.display()
+    ))
 }
 
 fn has_log_files(dir: &Path) -> bool {

@@ -58,8 +58,8 @@ fn check_and_run(parsed: &Parsed) -> Result<(), Failure> {
     // The start reports a wrong configuration.
     let storage = StorageConfig::from_properties(&properties).ok();
     storage.iter().try_for_each(crate::log_dirs::check_paths)?;
-    storage.iter().try_for_each(crate::log_dirs::keep_metadata_dir)?;
-    let _lock = storage.map(|it| lock_log_folder(&it.metadata_dir)).transpose()?;
+    let _lock = storage.as_ref().map(|it| lock_log_folder(&it.metadata_dir)).transpose()?;
+    storage.iter().for_each(crate::log_dirs::mark_other_directories);
     match quorate_server::run::run(file, &overrides, properties, broker_check) {
         0 => Ok(()),
         exit_code => Err(Failure { message: String::new(), exit_code }),

@@ -138,6 +138,30 @@ fn static_voter_begins_no_quorum_in_its_other_directory() {
 }
 
 #[test]
+fn other_directory_shows_that_the_node_had_a_log() {
+    let node = Node::fixed(1);
+    let (file, real) = (node.file(), node.dir().with_file_name("metadata"));
+    let without = std::fs::read_to_string(&file).unwrap();
+    let name = |dir: &std::path::Path| {
+        std::fs::write(&file, format!("{without}\nmetadata.log.dir={}\n", dir.display())).unwrap()
+    };
+    name(&real);
+    let node = node.formatted(&[]);
+    node.start().await_active();
+    let format =
+        || quorate(&["storage", "format", "-t", "cluster-A", "-c", &file, "--ignore-formatted"]);
+    let kept = format!("has kept that in {}", real.display());
+    name(&real.with_extension("typo"));
+    format().assert_err(2, &kept);
+    name(&real);
+    std::fs::rename(&real, real.with_extension("unmounted")).unwrap();
+    format().assert_err(2, &kept);
+    format().assert_err(2, "here, with meta.properties");
+    std::fs::remove_file(node.dir().join("quorate.log-elsewhere")).unwrap();
+    assert_eq!(format().exit_code, 0);
+}
+
+#[test]
 fn two_directories_of_different_clusters_are_refused() {
     let (one, two) = (Node::standalone(1), Node::dynamic(1));
     let file = two.file();

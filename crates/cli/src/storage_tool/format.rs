@@ -53,6 +53,9 @@ pub fn run(args: &Parsed) -> Result<(), Failure> {
         return Err(existing::nothing_to_join(&config));
     }
     let only_joins = replaces_disk || args.has("no-initial-controllers") || !config.is_controller;
+    if !is_formatted && !only_joins {
+        crate::log_dirs::check_never_had_log(&config)?;
+    }
     let levels = levels::decide(args.value("release-version"), args.values("feature"), dynamic)
         .map_err(Failure::usage)?;
     report_repeated_features(args);
