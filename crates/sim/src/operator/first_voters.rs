@@ -45,8 +45,10 @@ impl World {
                 self.keep_off(id, pause);
             }
         }
-        self.invariants.found(&FIRST, None);
         self.invariants.cluster_mut().beyond_all_rules();
+        // The real quorum knows their directories. So they may take its snapshot, and keep their own log only as a file.
+        self.invariants.found(&FIRST, None);
+        self.invariants.of(FIRST[0]).beyond_all_rules();
         self.operator.has_formatted_first_voters = true;
     }
 
@@ -67,18 +69,15 @@ impl World {
         LATER.into_iter().all(|id| self.saved_mark(id).is_some_and(|it| it.voters.len() == 5))
     }
 
-    /// Whether this is a formatted first voter with a snapshot of the real quorum. That knows its directory, so it cannot tell
-    /// that its own log is another one.
-    pub fn returns_to_grown_quorum(&self, id: NodeId) -> bool {
-        self.operator.has_formatted_first_voters && self.hosts[&id].downloads_from == Some(0)
-    }
-
     /// Next to a quorum that works, the first voters must not begin their own.
     pub(super) fn check_founds_nothing(&self, id: NodeId) {
         assert!(
             !self.operator.has_formatted_first_voters
                 || !self.formats_without_faults()
-                || self.invariants.is_in_cluster(id),
+                || self.hosts[&id]
+                    .process
+                    .as_ref()
+                    .is_none_or(|it| it.node.raft().voters().len() == 5),
             "ONE LEADER: c{id} leads a second quorum, although the real one has called it"
         );
     }

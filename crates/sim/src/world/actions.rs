@@ -107,7 +107,9 @@ impl World {
             }
             Action::RoleChanged { .. } | Action::Explain { .. } | Action::Resume { .. } => {}
             Action::Log { level, message } => {
-                self.told_to_recover |= self.healed && message.contains("`quorate recover`");
+                // A voter that has refused a recovery stays out. On a slow clock, it repeats that only after the run.
+                let lasts = self.healed || message.contains("A recovery was a mistake");
+                self.told_to_recover |= lasts && message.contains("`quorate recover`");
                 let is_misled_observer = id.0 > self.options.voter_count
                     && self.options.mistakes.contains(&crate::Mistake::MeetsOtherQuorum)
                     && message.contains("copies nothing from it");

@@ -257,8 +257,7 @@ impl World {
         let source = self.hosts[&id].downloads_from;
         let is_static_observer = self.options.voters == Voters::Static
             && !self.options.voter_ids().any(|it| it == self.hosts[&id].setup.node_id);
-        let may_give_up = is_static_observer || self.returns_to_grown_quorum(id);
-        let changes_quorum = may_give_up && source != Some(self.invariants.quorum_of(id));
+        let changes_quorum = is_static_observer && source != Some(self.invariants.quorum_of(id));
         if let Some(snapshot) = dir.newest_snapshot
             && source.is_some()
             && dir.reader.log_start() == snapshot.offset
@@ -266,7 +265,7 @@ impl World {
                 || changes_quorum && self.invariants.of(id).ends_before(id, snapshot))
         {
             let is_kept = self.keeps_replaced_log(id, snapshot);
-            self.invariants.installed(id, source, snapshot, may_give_up, is_kept);
+            self.invariants.installed(id, source, snapshot, is_static_observer, is_kept);
         }
         self.invariants.of(id).recovered(id, &dir.reader, dir.newest_snapshot, &recovered);
         let node_config = self.node_config(id, &dir, prng.next_u64());

@@ -281,9 +281,8 @@ impl World {
             mark.voters.iter().any(|it| it.directory_id.is_some_and(|it| there.contains(&it)))
         });
         let is_observer = process.node.status().role == "observer";
+        let may_give_up = is_observer && (is_static || !knows_committed || returns);
         let is_kept = self.keeps_replaced_log(id, snapshot);
-        let may_give_up = is_observer && (is_static || !knows_committed || returns)
-            || self.returns_to_grown_quorum(id) && (is_kept || !knows_committed);
         self.invariants.installed(id, source, snapshot, may_give_up, is_kept);
     }
 
