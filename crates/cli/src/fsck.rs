@@ -34,6 +34,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     let all: Vec<PathBuf> = parsed.words().into_iter().map(PathBuf::from).collect();
     crate::log_dirs::check_none_hangs(&all)?;
     check_distinct(&all)?;
+    crate::log_dirs::check_log_is_among(&all)?;
     if let Some(backup) = all.iter().find(|it| node_id.is_some() && it.join(COPY_MANIFEST).exists())
     {
         return Err(Failure::usage(format!(

@@ -68,8 +68,8 @@ pub fn mark_other_directories(config: &StorageConfig) {
 }
 
 /// The marks in the node's directories, and where each says that the log is.
-fn marks(config: &StorageConfig) -> impl Iterator<Item = (PathBuf, PathBuf)> {
-    config.log_dirs.iter().filter_map(|dir| {
+fn marks(dirs: &[PathBuf]) -> impl Iterator<Item = (PathBuf, PathBuf)> {
+    dirs.iter().filter_map(|dir| {
         let mark = dir.join(LOG_ELSEWHERE);
         let named = std::fs::read_to_string(&mark).ok()?;
         Some((mark, named.trim_end_matches('\n').into()))
@@ -79,7 +79,8 @@ fn marks(config: &StorageConfig) -> impl Iterator<Item = (PathBuf, PathBuf)> {
 /// Refuses a metadata directory without a log if the node has kept that in another one.
 fn check_log_is_here(config: &StorageConfig) -> Result<(), Failure> {
     let own = &config.metadata_dir;
-    let elsewhere = marks(config).find(|(mark, named)| named != own || mark.parent() == Some(own));
+    let elsewhere =
+        marks(&config.log_dirs).find(|(mark, named)| named != own || mark.parent() == Some(own));
     match elsewhere.filter(|_| !has_log_files(&own.join(METADATA_DIR))) {
         Some((mark, former)) => Err(missing_log(own, &mark, &former)),
         None => Ok(()),
@@ -88,9 +89,23 @@ fn check_log_is_here(config: &StorageConfig) -> Result<(), Failure> {
 
 /// For `format`, if an unformatted metadata directory could begin a quorum. Fails if this node has had a log.
 pub fn check_never_had_log(config: &StorageConfig) -> Result<(), Failure> {
-    marks(config)
+    marks(&config.log_dirs)
         .next()
         .map_or(Ok(()), |(mark, former)| Err(missing_log(&config.metadata_dir, &mark, &former)))
+}
+
+/// For `fsck`. Fails if a controller has run with these directories, and has kept its log in none of them.
+pub fn check_log_is_among(dirs: &[PathBuf]) -> Result<(), Failure> {
+    let is_given = |named: &PathBuf| {
+        dirs.iter().any(|it| it == named || has_log_files(&it.join(METADATA_DIR)))
+    };
+    marks(dirs).find(|(_, named)| !is_given(named)).map_or(Ok(()), |(mark, named)| {
+        Err(Failure::failed(format!(
+            "{} says that this node has kept its metadata log in {}. It does not start without that directory. Mount it, and name it here too",
+            mark.display(),
+            named.display()
+        )))
+    })
 }
 
 fn missing_log(own: &Path, mark: &Path, former: &Path) -> Failure {

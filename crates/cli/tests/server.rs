@@ -151,6 +151,9 @@ fn other_directory_shows_that_the_node_had_a_log() {
     let format =
         || quorate(&["storage", "format", "-t", "cluster-A", "-c", &file, "--ignore-formatted"]);
     let kept = format!("has kept that in {}", real.display());
+    let other = node.dir().display().to_string();
+    quorate(&["fsck", &other]).assert_err(1, "has kept its metadata log in");
+    assert_eq!(quorate(&["fsck", &other, &real.display().to_string()]).exit_code, 0);
     name(&real.with_extension("typo"));
     format().assert_err(2, &kept);
     name(&real);

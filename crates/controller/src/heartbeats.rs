@@ -23,6 +23,8 @@ pub struct Heartbeats {
     /// Brokers that wait for the controller. Their sessions do not end.
     paused: BTreeSet<NodeId>,
     states: BTreeMap<NodeId, BrokerHeartbeatState>,
+    /// When another process last tried to register with the id of a broker that has a session.
+    successors: BTreeMap<NodeId, Time>,
 }
 
 /// The state of one registered broker.
@@ -49,6 +51,7 @@ impl Heartbeats {
             by_age: BTreeSet::new(),
             paused: BTreeSet::new(),
             states: BTreeMap::new(),
+            successors: BTreeMap::new(),
         }
     }
 
@@ -81,6 +84,7 @@ impl Heartbeats {
         self.contacts.clear();
         self.by_age.clear();
         self.paused.clear();
+        self.successors.clear();
         self.states.retain(|id, _| cluster.broker(*id).is_some());
     }
 
@@ -100,6 +104,7 @@ impl Heartbeats {
     /// The broker was unregistered.
     pub fn remove(&mut self, broker: NodeId) {
         self.states.remove(&broker);
+        self.successors.remove(&broker);
         self.contacts.retain(|(id, _), _| *id != broker);
         self.by_age.retain(|(_, (id, _))| *id != broker);
     }
@@ -177,6 +182,21 @@ impl Heartbeats {
         self.contacts
             .get(&(broker, epoch))
             .is_some_and(|contact| now.since(*contact) < self.session_timeout)
+    }
+
+    /// Another process wants the id of this registered broker, and has to wait for the end of its session.
+    pub(crate) fn note_successor(&mut self, broker: NodeId, now: Time) {
+        self.successors.insert(broker, now);
+    }
+
+    /// The brokers that have been silent since another process asked for their id. They have most likely crashed. The new process
+    /// already fetches the metadata, but serves nobody.
+    pub fn restarting(&self, cluster: &Cluster) -> Vec<NodeId> {
+        let is_silent = |(id, since): &(&NodeId, &Time)| {
+            let last = cluster.broker(**id).and_then(|it| self.last_contact(it.id, it.epoch));
+            last.is_some_and(|it| it <= **since)
+        };
+        self.successors.iter().filter(is_silent).map(|(id, _)| *id).collect()
     }
 
     /// When the broker had its last contact.

@@ -205,9 +205,12 @@ fn new_incarnation_waits_for_old_session() {
     request.incarnation_id = Uuid::from_u128(0x9999);
     let refused = world.try_register(request.clone());
     assert_eq!(error(refused.error_code), ErrorCode::DuplicateBrokerRegistration);
+    let restarting =
+        |it: &World| it.controller.heartbeats().restarting(&it.controller.committed().cluster);
+    assert_eq!(restarting(&world), [NodeId(5)]);
     world.wait(SESSION);
     let response = world.try_register(request);
-    assert_eq!(response.error_code, 0);
+    assert_eq!((response.error_code, restarting(&world)), (0, vec![]));
     assert!(response.broker_epoch > epoch);
     assert!(world.controller.committed().cluster.broker(NodeId(5)).expect("registered").fenced);
     assert_eq!(error(world.beat(5, epoch, Wants::Nothing).error_code), ErrorCode::StaleBrokerEpoch);

@@ -25,6 +25,8 @@ pub struct QuorumView {
     pub backlog: BacklogSize,
     /// An upper bound for the size of the active controller's records that are not committed.
     pub uncommitted_bytes: usize,
+    /// The brokers whose next process waits for the end of their session. Empty unless this node is the active controller.
+    pub restarting_brokers: Vec<NodeId>,
 }
 
 impl Node {
@@ -44,6 +46,10 @@ impl Node {
             ),
             backlog: self.controller.backlog(),
             uncommitted_bytes: self.controller.uncommitted_bytes(),
+            restarting_brokers: self
+                .controller
+                .heartbeats()
+                .restarting(&self.controller.committed().cluster),
         }
     }
 

@@ -140,6 +140,8 @@ pub struct NodeReport {
     pub own_broker: Option<NodeId>,
     /// True if that broker does not run, or was started so recently that the session of the previous process may still last.
     pub is_own_broker_unsettled: bool,
+    /// The brokers whose next process waits for the end of their session. Only the leader knows them.
+    pub restarting_brokers: Vec<NodeId>,
     /// Whether it has received a stop signal. A combined node still fetches until its broker has ended.
     pub is_stopping: bool,
     /// Whether its metadata says that a migration from ZooKeeper has begun, and not ended.

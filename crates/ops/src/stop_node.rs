@@ -163,7 +163,8 @@ pub fn doubtful_brokers(observed: &ObservedQuorum, image: &Image) -> Vec<NodeId>
     let reports = || observed.reports.values().flatten().map(|it| &it.report);
     let is_unsettled =
         |id| reports().any(|it| it.own_broker == Some(id) && it.is_own_broker_unsettled);
-    let silent = crate::stop_brokers::brokers_without_fetch(image, observed);
+    let mut silent = crate::stop_brokers::brokers_without_fetch(image, observed);
+    silent.extend(reports().flat_map(|it| &it.restarting_brokers));
     let working = image.cluster.brokers().filter(|it| it.is_active()).map(|it| it.id);
     working.filter(|id| is_unsettled(*id) || silent.contains(id)).collect()
 }
@@ -384,6 +385,22 @@ mod tests {
         observed.observers.push(replica(key, Some(fetched_ms_ago)));
         let config = ControllerConfig::default();
         may_stop_broker((&image, &config), &observed, (NodeId(10_001), NodeId(1)), true)
+    }
+
+    #[test]
+    fn fetch_of_a_process_that_cannot_register_does_not_count() {
+        let mut image = Image::empty();
+        image
+            .apply(
+                &RegisterBrokerRecord { broker_id: 2, fenced: false, ..Default::default() }.into(),
+            )
+            .unwrap();
+        let mut observed = quorum(&[]);
+        observed.observers.push(replica(ReplicaKey { id: NodeId(2), directory_id: None }, Some(0)));
+        assert_eq!(doubtful_brokers(&observed, &image), []);
+        observed.reports =
+            with(1, NodeReport { restarting_brokers: vec![NodeId(2)], ..Default::default() });
+        assert_eq!(doubtful_brokers(&observed, &image), [NodeId(2)]);
     }
 
     #[test]

@@ -4,6 +4,7 @@ use crate::changes::{different, quota_key};
 use crate::last_replicas::check_min_isr_may_change;
 use crate::names::{self, printable};
 use quorate_base::{NodeId, Uuid};
+use quorate_controller::decide::configs::{CORDONED_LOG_DIRS, cordons_more};
 use quorate_metadata::{
     ConfigResource, ConfigResourceKind, Image, Partition, ScramMechanism, StandardAcl, Str,
     may_delete_records,
@@ -252,10 +253,11 @@ impl Plan {
                 continue;
             }
             let what = format!("replicas of partition {name}-{index}");
-            let Some(now) = images.now.topics.partition(id, index).map(assigned) else {
+            let Some(partition) = images.now.topics.partition(id, index) else {
                 self.obstacles.push(format!("topic {name} was deleted since"));
                 continue;
             };
+            let (now, is_offline) = (assigned(partition), partition.leader().is_none());
             let gone: Vec<NodeId> =
                 old.iter().copied().filter(|id| images.now.cluster.broker(*id).is_none()).collect();
             let is_cordoned =
@@ -272,6 +274,9 @@ impl Plan {
                         "{what} were {old:?}, and the brokers {gone:?} are not registered any more"
                     ));
                 }
+                Since::Same if is_offline && now.iter().any(|id| !old.contains(id)) => self.obstacles.push(format!(
+                    "{name}-{index} has no leader, so a replica that this would delete may have the last copy. Give it a leader first"
+                )),
                 Since::Same => {
                     self.step(what, format!("{now:?}"), format!("{old:?}"));
                     self.subjects.insert(format!("topic {name}"));
@@ -344,6 +349,16 @@ impl Plan {
             });
             if restored.iter().any(|(name, _)| name.as_str() == "min.insync.replicas") {
                 self.obstacles.extend(check_min_isr_may_change(images.now, resource).err());
+            }
+            let current = maps.2.and_then(|it| it.get(CORDONED_LOG_DIRS));
+            if let Some((name, Some(dirs))) = restored.iter().find(|it| *it.0 == *CORDONED_LOG_DIRS)
+                && cordons_more(current, Some(dirs))
+            {
+                let id = &resource.name;
+                self.obstacles.push(format!(
+                    "only broker {id} can cordon its directories again: kafka-configs.sh --bootstrap-server BROKER --alter \
+                     --broker {id} --add-config '{name}=[{dirs}]'"
+                ));
             }
             let config = |(name, value): &(Str, Option<Str>)| AlterableConfig {
                 name: name.into(),

@@ -85,3 +85,38 @@ fn min_insync_replicas_stays_while_a_partition_waits_for_an_eligible_replica() {
         assert_eq!(obstacles, [0, 1]);
     }
 }
+
+#[test]
+fn only_the_broker_can_undo_an_uncordon() {
+    let (open, mut cordoned) = (Image::default(), Image::default());
+    let setting = ConfigRecord {
+        resource_type: 4,
+        resource_name: "2".into(),
+        name: "cordoned.log.dirs".into(),
+        value: Some("/a,/b".into()),
+        ..Default::default()
+    };
+    cordoned.apply(&setting.into()).unwrap();
+    assert!(Plan::new(&open, &cordoned, &cordoned, None).obstacles.is_empty());
+    let obstacles = Plan::new(&cordoned, &open, &open, None).obstacles;
+    assert!(
+        obstacles[0].ends_with("--broker 2 --add-config 'cordoned.log.dirs=[/a,/b]'"),
+        "{obstacles:?}"
+    );
+}
+
+#[test]
+fn partition_without_a_leader_keeps_its_replicas() {
+    let (before, after) = (with_replicas(&[1], &[]), with_replicas(&[1, 2], &[]));
+    let mut offline = after.clone();
+    let outage = PartitionChangeRecord {
+        topic_id: Uuid([7; 16]),
+        partition_id: 0,
+        leader: -1,
+        ..Default::default()
+    };
+    offline.apply(&outage.into()).unwrap();
+    let obstacles =
+        [&after, &offline].map(|now| Plan::new(&before, &after, now, None).obstacles.len());
+    assert_eq!(obstacles, [0, 1]);
+}

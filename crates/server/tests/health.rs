@@ -33,6 +33,7 @@ pub fn view(role: Role, name: &'static str, at: Now) -> CoreView {
                 log_end: 100,
             },
             uncommitted_bytes: 0,
+            restarting_brokers: Vec::new(),
             quorum: quorate_raft::QuorumView {
                 role,
                 is_voter: true,

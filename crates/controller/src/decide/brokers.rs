@@ -48,7 +48,7 @@ pub(crate) fn register_broker(
 }
 
 fn check_registration(
-    env: &Env<'_>,
+    env: &mut Env<'_>,
     draft: &Draft,
     request: &BrokerRegistrationRequest,
 ) -> Result<(), RefusedRegistration> {
@@ -77,6 +77,7 @@ fn check_registration(
         && previous.incarnation_id != request.incarnation_id
         && env.heartbeats.has_valid_session(env.now.time, id, previous.epoch)
     {
+        env.heartbeats.note_successor(id, env.now.time);
         let why = "another process registered with this id, and its session has not ended. If that was an earlier \
                    process of the same broker, this one can register when the session ends; else give one of them \
                    another node.id";

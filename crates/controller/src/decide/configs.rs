@@ -25,7 +25,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The one topic config that ELR depends on.
 pub const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 /// Paths of directories that get no new replicas (KIP-1066).
-const CORDONED_LOG_DIRS: &str = "cordoned.log.dirs";
+pub const CORDONED_LOG_DIRS: &str = "cordoned.log.dirs";
 /// Kafka counts UTF-16 code units.
 const MAX_VALUE_LENGTH: usize = 32_767;
 /// The longest string in a record.
@@ -527,16 +527,21 @@ fn check_cordoned(
     if !image.features.metadata_version().supports_cordoned_dirs() {
         return refuse("cordoned.log.dirs needs metadata.version 4.3-IV0 or higher.");
     }
+    if from == ChangeOrigin::Client && cordons_more(current, value) {
+        return refuse(
+            "A controller can only take directories off cordoned.log.dirs: it does not know a broker's \
+             paths. Ask the broker to add some (--bootstrap-server).",
+        );
+    }
+    Ok(())
+}
+
+/// Whether a new value of `cordoned.log.dirs` has a path that the current one lacks. Only a broker can make that change.
+pub fn cordons_more(current: Option<&Str>, value: Option<&Str>) -> bool {
     let paths =
         |list: &Str| -> BTreeSet<Str> { list.split(',').map(|it| Str::from(it.trim())).collect() };
     let known = current.map(paths).unwrap_or_default();
-    match value.filter(|it| from == ChangeOrigin::Client && !it.trim().is_empty()).map(paths) {
-        Some(wanted) if !wanted.is_subset(&known) => refuse(
-            "A controller can only take directories off cordoned.log.dirs: it does not know a broker's \
-             paths. Ask the broker to add some (--bootstrap-server).",
-        ),
-        _ => Ok(()),
-    }
+    value.filter(|it| !it.trim().is_empty()).is_some_and(|it| !paths(it).is_subset(&known))
 }
 
 /// The ELRs depend on the old min.insync.replicas, so they are cleared (KIP-966).

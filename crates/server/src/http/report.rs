@@ -63,6 +63,7 @@ impl HttpState {
             own_broker: telemetry.supervised_broker.get().copied(),
             is_own_broker_unsettled: telemetry.supervised_broker.get().is_some()
                 && !telemetry.is_broker_settled.load(std::sync::atomic::Ordering::Relaxed),
+            restarting_brokers: view.iter().flat_map(|it| it.node.restarting_brokers.clone()).collect(),
             is_stopping: telemetry.is_stopping(),
             is_migrating: image.is_migrating(),
             awaits_copy: image.awaits_copy(),
