@@ -87,7 +87,7 @@ impl Cluster {
             !is_done || self.stored == seen.spec.dynamic_settings,
             "{self:?} is stuck with {spec:?}"
         );
-        // One known limit is left out: a broker starts before the operator has replaced a stored `delete` (docs/conformance/faults.md).
+        // One known limit is left out: a broker starts before the operator has replaced a stored `delete` (docs/reference/limits.md).
         let is_known_limit =
             self.stored.get(POLICY).is_some_and(|it| it == "delete") && policy(spec) != "delete";
         for broker in (0..self.files.len()).filter(|_| !is_known_limit) {

@@ -202,7 +202,7 @@ fn settle(world: &mut World) {
     assert!(now.is_some_and(|now| (now.0, now.1) == (leader, epoch)), "LIVENESS: flaps: {why:?}");
 }
 
-/// The operator repairs one of the known limits (docs/conformance/faults.md), if the quorum has run into one.
+/// The operator repairs one of the known limits (docs/reference/limits.md), if the quorum has run into one.
 fn follows_advice(world: &mut World) -> bool {
     world.replace_voter_that_never_met_leader()
         || world.replace_voter_that_met_mistaken_restore()

@@ -67,7 +67,7 @@ impl World {
     }
 
     /// The node that was restored by mistake has led, because the other voters elected nobody in time. Those that have refused its log
-    /// wait for a recovery of their own, and say so (docs/conformance/faults.md, "Limits"). True if no majority is left without them.
+    /// wait for a recovery of their own, and say so (docs/reference/limits.md). True if no majority is left without them.
     pub fn is_left_behind_by_restore(&self) -> bool {
         let Some(restored) = self.operator.restored else { return false };
         let can_lead = |id: &NodeId| {
@@ -356,8 +356,8 @@ impl World {
         found.map(|id| self.replace_controller(id)).is_some()
     }
 
-    /// A voter that has refused a mistaken restore keeps that epoch, and so stays out of its own quorum (docs/conformance/faults.md,
-    /// "Limits"). The operator follows its advice. True if there was such a voter, and the others work without it.
+    /// A voter that has refused a mistaken restore keeps that epoch, and so stays out of its own quorum
+    /// (docs/reference/limits.md). The operator follows its advice. True if there was such a voter, and the others work without it.
     pub fn replace_voter_that_met_mistaken_restore(&mut self) -> bool {
         let has_refused =
             |id: &NodeId| self.saved_mark(*id).is_some_and(|it| it.refused_recovery.is_some());
