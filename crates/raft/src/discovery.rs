@@ -49,6 +49,17 @@ impl Raft {
         !servers.is_empty() && voters.iter().all(|it| self.peers.is_silent(it))
     }
 
+    /// Whether too few of the known controllers respond. Those may all have missed the addition of the leader, or have a file
+    /// without it. A configured address may even be another name of this node.
+    pub(crate) fn needs_unknown_voter(&self) -> bool {
+        let is_silent = |at: &PeerAddress| self.peers.is_still_silent(at);
+        let responds = |id| {
+            id == self.config.node_id || !self.voter_address(id).is_some_and(|it| is_silent(&it))
+        };
+        self.discovery_addresses().iter().all(is_silent)
+            || !self.voters().is_empty() && !self.is_majority(responds)
+    }
+
     /// Whether a controller that this replica knows has this address.
     pub(crate) fn is_known_address(&self, host: &str, port: u16) -> bool {
         self.discovery_addresses().iter().any(|it| (it.host.as_str(), it.port) == (host, port))

@@ -16,7 +16,7 @@ use crate::raft::{Cx, Raft};
 use crate::recovered_quorum::told_recovery;
 use crate::role::RoleState;
 use crate::static_lists::majorities_meet;
-use crate::voter_set::known_directory;
+use crate::voter_set::{known_directory, same_replica};
 use crate::{Action, PeerAddress, PeerRequest, PeerResponse, RpcFailure};
 use bytes::{BufMut, Bytes, BytesMut};
 use quorate_base::{NodeId, ReplicaKey, Uuid};
@@ -161,7 +161,7 @@ impl Raft {
         let known_to_leader = named_voters(described);
         let named: BTreeSet<NodeId> = listed
             .chain(known_to_leader.keys())
-            .filter(|key| known.contains(*key))
+            .filter(|key| known.contains(*key) || same_replica(*key, me))
             .map(|key| key.id)
             .collect();
         // `quorate recover` gives up most voters on purpose.
@@ -169,7 +169,16 @@ impl Raft {
         // Kafka's leaders name no former voters. For the others, one of two is not enough: an old copy from before the second knows that many.
         let names_former = described.unknown_tags.iter().any(|(tag, _)| tag == VOTER_DIRECTORIES);
         let needed = if names_former { known.majority() } else { known.len().div_ceil(2) };
-        let knows_enough = !known.contains(me) || named.contains(&me.id) || named.len() >= needed;
+        let is_new = !known.contains(me) && (known.is_empty() || !names_former);
+        // The file of a static node may name voters that the quorum has never had, such as this one.
+        let names_list = |list: &Vec<NodeId>| {
+            self.kraft_version() == 0
+                && list.iter().filter(|id| named.contains(id)).count() > list.len() / 2
+        };
+        let knows_enough = is_new
+            || named.contains(&me.id)
+            || named.len() >= needed
+            || self.static_lists.newest().is_some_and(names_list);
         was_recovered || knows_enough && !self.has_outgrown(described)
     }
 

@@ -499,15 +499,15 @@ impl Raft {
     }
 
     /// Whether an address in a request may be called. The sender can name any address, and the process there could then write
-    /// this replica's log. So only known addresses count while any known controller responds: the others find out together who
-    /// leads. A leader that has moved loses its majority, and reports its new address as a follower.
+    /// this replica's log. So only known addresses count while the known controllers that respond can elect a leader: they find out
+    /// together who leads. A leader that has moved loses its majority, and reports its new address as a follower.
     pub(crate) fn may_call(&self, endpoints: &[Endpoint]) -> bool {
         let is_known = |it: &Endpoint| self.is_known_address(&it.host, it.port);
         // If it would call none of them, it only logs their names.
         let called = self.on_default_listener(endpoints);
         called.map_or_else(|| endpoints.iter().any(is_known), is_known)
             || mutated!(self, TrustsAnyKnownEndpoint) && endpoints.iter().any(is_known)
-            || self.discovery_addresses().iter().all(|at| self.peers.is_still_silent(at))
+            || self.needs_unknown_voter()
     }
 
     /// The one of a node's endpoints that this replica would call.

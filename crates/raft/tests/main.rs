@@ -42,6 +42,7 @@ mod recovered_quorum;
 mod refetched_log;
 mod rejoin;
 mod reported_voters;
+mod running_majority;
 mod same_quorum;
 mod simulated_failures;
 mod single_voter;

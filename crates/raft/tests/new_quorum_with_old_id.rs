@@ -35,8 +35,10 @@ fn new_voter_takes_no_snapshot_from_an_old_copy() {
         committed: Some(at(8, 4)),
         ..Setup::default()
     };
-    assert!(!takes_snapshot_as(added(), &[key(3)], Some(1)));
-    assert!(takes_snapshot_as(added(), &[key(3)], Some(11)), "node 2 was removed later");
+    assert!(!takes_snapshot_as(added(), &[key(2), key(3)], Some(1)));
+    assert!(takes_snapshot_as(added(), &[key(2), key(3)], Some(11)), "node 2 was removed later");
+    assert!(takes_snapshot_as(added(), &[key(1), key(3)], Some(11)), "it knows this voter");
+    assert!(!takes_snapshot_as(added(), &[key(3)], Some(11)), "it was formatted again");
 }
 
 /// Node 3 runs on a copy from before it added node 1, and has added others since.
@@ -72,6 +74,22 @@ fn later_voter_takes_no_snapshot_from_formatted_first_voters() {
     assert!(takes(10), "the others were removed after this log ended");
 }
 
+#[test]
+fn second_static_voter_compares_with_the_list_of_its_log() {
+    let takes = |elected_by: &[i32]| {
+        let second = Setup {
+            voters: NodeId::list(&[1, 3]),
+            leader_voters: vec![(7, NodeId::list(elected_by))],
+            committed: Some(at(10, 4)),
+            known_voters: vec![key(3)],
+            ..Setup::default()
+        };
+        takes_snapshot_as(second, &[key(3)], None)
+    };
+    assert!(takes(&[3]));
+    assert!(!takes(&[1, 3]), "that is an old copy from before the second voter");
+}
+
 fn takes_snapshot_of_three(known: &[ReplicaKey]) -> bool {
     takes_snapshot(known, None)
 }
@@ -86,7 +104,8 @@ fn takes_snapshot_as(setup: Setup, known: &[ReplicaKey], alone_since: Option<i64
 }
 
 fn takes_snapshot_of(setup: Setup, described: &PeerResponse) -> bool {
-    let (mut one, _) = Setup { dynamic: true, state: Some(epoch(4)), ..setup }.start();
+    let dynamic = setup.leader_voters.is_empty();
+    let (mut one, _) = Setup { dynamic, state: Some(epoch(4)), ..setup }.start();
     one.ignores_describe = true;
     let offer = PartitionData {
         snapshot_id: SnapshotId { end_offset: 50, epoch: 6, ..Default::default() },

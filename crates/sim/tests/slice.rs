@@ -108,3 +108,9 @@ fn empty_voter_takes_no_log_of_another_cluster() {
 fn lost_vote_for_nobody_binds_no_voter() {
     assert_passes_with_mistakes(727_950);
 }
+
+/// The fifth voter does not know that its addition is committed, and meets the second quorum of the first two.
+#[test]
+fn newest_voter_takes_no_snapshot_of_a_second_quorum() {
+    assert_passes_with_mistakes(1_112_554);
+}

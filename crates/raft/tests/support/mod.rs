@@ -21,7 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 pub const CLUSTER: &str = "Kb3vZ0aYTnWq1g7cQ2m5xA";
-const PORT: u16 = 9093;
+pub const PORT: u16 = 9093;
 
 /// How the quorum is set up.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
