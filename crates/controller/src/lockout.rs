@@ -3,7 +3,7 @@
 
 use crate::authorize::resource_type::CLUSTER;
 use crate::authorize::{
-    CLUSTER_NAME, OPERATION_ALL, WILDCARD_PRINCIPAL, authorize, permission_type,
+    CLUSTER_NAME, OPERATION_ALL, WILDCARD_PRINCIPAL, authorize, permission_type, verdict,
 };
 use crate::{
     AuthorizerConfig, ControllerConfig, Operation, Principal, RaftView, RequestContext, Resource,
@@ -70,9 +70,14 @@ pub fn controllers_are_denied(
     let acls =
         image.acls.applying_to_principals(CLUSTER, CLUSTER_NAME, [WILDCARD_PRINCIPAL, &name]);
     let hosts = acls
-        .filter(|it| it.permission_type == permission_type::ALLOW)
+        .filter(|it| verdict(it, Operation::ClusterAction) == Some(true))
         .filter_map(|it| first_address(&it.host));
-    let mut addresses = hosts.take(HOSTS_MAX).chain([IpAddr::V4(Ipv4Addr::UNSPECIFIED)]);
+    let hosts = Vec::from_iter(hosts.take(HOSTS_MAX + 1));
+    if hosts.len() > HOSTS_MAX {
+        // One of the others may be allowed, and a wrong guess would make every controller not ready.
+        return None;
+    }
+    let mut addresses = hosts.into_iter().chain([IpAddr::V4(Ipv4Addr::UNSPECIFIED)]);
     let may_act = |at| {
         authorize(authorizer, &image.acls, user, at, Operation::ClusterAction, &Resource::Cluster)
     };

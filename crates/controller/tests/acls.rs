@@ -321,3 +321,38 @@ fn acl_requests_fail_without_authorizer() {
     assert_eq!(name(results[0].error_code), "SECURITY_DISABLED");
     assert_eq!(name(describe(&mut desk, EVERYTHING).error_code), "SECURITY_DISABLED");
 }
+
+#[test]
+fn long_names_count_as_more_comparisons() {
+    let mut desk = Desk::guarded(30, true);
+    let names = Vec::from_iter((0..600).map(|n| format!("User:{}{n:04}", "u".repeat(32_000))));
+    let (stored, others) = names.split_at(400);
+    create(&mut desk, &Vec::from_iter(stored.iter().map(|it| Acl { principal: it, ..READ_T })));
+    let mut error = |principal: fn(&str) -> &str| {
+        let filter = |it| Filter { principal: Some(principal(it)), ..EVERYTHING };
+        let filters = Vec::from_iter(others.iter().map(String::as_str).map(filter));
+        name(delete(&mut desk, &filters).0[0].error_code)
+    };
+    assert_eq!([error(|it| &it[..100]), error(|it| it)], ["NONE", "INVALID_REQUEST"]);
+}
+
+#[test]
+fn many_hosts_do_not_hide_the_acl_of_the_controllers() {
+    let own =
+        Acl { kind: CLUSTER, name: "kafka-cluster", host: "10.9.0.1", operation: 9, ..READ_T };
+    let hosts = Vec::from_iter((0..120).map(|it| format!("10.1.0.{it}")));
+    let is_denied = |others: &[Acl<'_>], own: &[Acl<'_>]| {
+        let mut desk = Desk::guarded(30, true);
+        for other in others {
+            create(&mut desk, &Vec::from_iter(hosts.iter().map(|it| Acl { host: it, ..*other })));
+        }
+        create(&mut desk, own);
+        let user = quorate_controller::Principal::user("a");
+        quorate_controller::controllers_are_denied(&Default::default(), &user, &desk.image)
+            .is_some()
+    };
+    let all = Acl { principal: "User:*", ..own };
+    let describe = [Acl { operation: 8, ..all }];
+    assert!(is_denied(&describe, &[]) && !is_denied(&describe, &[own]));
+    assert!(!is_denied(&[all, Acl { permission: DENY, ..own }], &[own]));
+}

@@ -203,3 +203,26 @@ fn oversized_request_is_rejected_as_a_whole() {
     assert!(outcomes.len() == 10_001 && outcomes.iter().all(|it| it.1 == "POLICY_VIOLATION"));
     assert!(records.is_empty());
 }
+
+#[test]
+fn long_names_are_not_compared_for_each_operation() {
+    let mut desk = Desk::at(30);
+    let names = Vec::from_iter((0..200).map(|n| format!("{}{n:04}", "u".repeat(32_000))));
+    let long =
+        |name, ops: &[Op<'_>]| entry(&[("client-id", Some(&names[0])), ("user", Some(name))], ops);
+    alter(&mut desk, names.iter().map(|it| long(it, &[(RATE, Some(1.0))])).collect(), false);
+    let keys = Vec::from_iter((0..20_000).map(|it| it.to_string()));
+    let removals = Vec::from_iter(keys.iter().map(|it| (it.as_str(), None)));
+    let mut time = |entry: &EntryData| {
+        let began = std::time::Instant::now();
+        assert_eq!(alter(&mut desk, vec![entry.clone()], true).0[0].1, "NONE");
+        began.elapsed()
+    };
+    let (short, long) = (entry(U, &removals), long(&names[199], &removals));
+    // The shortest of several times, because other processes may delay some.
+    let (short, long): (Vec<_>, Vec<_>) = (0..7).map(|_| (time(&short), time(&long))).unzip();
+    assert!(
+        long.iter().min().copied() < short.iter().min().map(|it| *it * 3),
+        "{long:?}, {short:?}"
+    );
+}

@@ -10,13 +10,13 @@ use quorate_base::{Incident, NodeId, Time, utc_text};
 use quorate_config::ServerConfig;
 use quorate_config::connection::{ClientAuth, Protocol, TlsSettings};
 use quorate_controller::{AuthorizerConfig, Principal, controllers_are_denied};
-use quorate_metadata::Image;
+use quorate_metadata::{Acls, Image};
 use quorate_security::kerberos::TicketSource;
 use quorate_security::outgoing::{ClientSecurity, OutgoingSettings};
 use quorate_security::stores::{KeyMaterial, StoreSource, load_keys};
 use quorate_security::{dn, tls};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 /// A certificate or a principal that expires within this time is reported.
@@ -48,6 +48,8 @@ pub struct Risks {
     stores: Option<(NodeId, BTreeMap<String, String>)>,
     /// Only the leader's settings count, so a difference shows only after a failover. `quorate status` compares these.
     pub(crate) shared_settings: BTreeMap<String, String>,
+    /// The last result of [`Risks::denied`], with its ACLs and user. Anybody can ask for it at `/readyz`.
+    denial: Mutex<Option<(Acls, Principal, Option<String>)>>,
 }
 
 impl Risks {
@@ -68,6 +70,7 @@ impl Risks {
             login,
             stores: Some((config.node_id, store_settings(config))),
             shared_settings: shared_settings(config),
+            denial: Mutex::default(),
         }
     }
 
@@ -110,7 +113,12 @@ impl Risks {
     /// The user of the controllers and the explanation, if this node's authorizer denies that user.
     pub(crate) fn denied(&self, image: &Image) -> Option<(Principal, String)> {
         let (authorizer, user) = (self.authorizer.as_ref()?, self.current_user()?);
-        controllers_are_denied(authorizer, &user, image).map(|why| (user, why))
+        let mut last = self.denial.lock().unwrap_or_else(PoisonError::into_inner);
+        last.take_if(|(acls, of, _)| !acls.is_same(&image.acls) || *of != user);
+        let (.., why) = last.get_or_insert_with(|| {
+            (image.acls.clone(), user.clone(), controllers_are_denied(authorizer, &user, image))
+        });
+        Some((user, why.clone()?))
     }
 
     /// This node's user, if its own `quorate.controller.principals` lacks it.

@@ -3,8 +3,10 @@
 use crate::support::{TestEdge, limits};
 use quorate_base::NodeId;
 use quorate_config::AuditConfig;
+use quorate_protocol::messages::create_topics_request::CreatableTopic;
 use quorate_protocol::messages::{
     AlterPartitionRequest, AlterPartitionResponse, BrokerHeartbeatRequest, BrokerHeartbeatResponse,
+    CreateTopicsRequest,
 };
 use quorate_protocol::{AnyRequest, AnyResponse, ApiKey};
 use quorate_server::audit::Audit;
@@ -74,4 +76,17 @@ fn waiting_heartbeat_of_a_broker_that_has_left_is_not_decided() {
     other.receive(ApiKey::Vote, 2);
     edge.wait_until("nothing waits", || edge.waiting_requests() == 0);
     assert_eq!(edge.parked(), 0);
+}
+
+#[test]
+fn summary_of_a_small_request_counts_with_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let edge = start(dir.path());
+    let (_busy, _first) = edge.hold_core();
+    let name = "\u{1}".repeat(5_000).into();
+    let topics = vec![CreatableTopic { name, ..Default::default() }];
+    let mut client = edge.client();
+    client.send(&CreateTopicsRequest { topics, ..Default::default() }.into(), 7, 1);
+    edge.wait_until("it waits for the core", || edge.waiting_requests() == 2);
+    assert!(edge.parsed_bytes() > 35_000, "{}", edge.parsed_bytes());
 }

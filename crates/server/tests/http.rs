@@ -270,6 +270,17 @@ fn livez_answers_while_others_hold_all_connections() {
     }
 }
 
+/// Otherwise each new connection waits for one request of every open one, and a thousand may be ahead of a health check.
+#[test]
+fn requests_of_one_connection_leave_pauses() {
+    let http = TestHttp::start(HttpLimits::default(), &Dialect::ALL);
+    let mut requests = b"GET /livez HTTP/1.1\r\n\r\n".repeat(100);
+    requests.extend(b"GET /livez HTTP/1.1\r\nConnection: close\r\n\r\n");
+    let began = std::time::Instant::now();
+    assert_eq!(http.raw(&requests).matches("200 OK").count(), 101);
+    assert!(began.elapsed() >= Duration::from_millis(900), "{:?}", began.elapsed());
+}
+
 #[test]
 fn unread_page_makes_room_for_others() {
     let long = Duration::from_secs(600);

@@ -547,6 +547,10 @@ fn read_batches(
         at = end;
     }
     match first {
+        // A response that nobody reads would keep the whole window, and count only its own bytes.
+        Some(first) if at - first < buf.len() / 8 * 7 => {
+            Ok(Bytes::copy_from_slice(&buf[first..at]))
+        }
         Some(first) => Ok(buf.slice(first..at)),
         None if span.start + at as u64 >= span.end => Err(not_found()),
         None => Ok(Bytes::new()),

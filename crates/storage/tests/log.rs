@@ -441,3 +441,18 @@ fn concurrent_readers_see_only_logged_batches() {
         }
     });
 }
+
+#[test]
+fn short_read_keeps_no_larger_buffer() {
+    let mut dir = open(&formatted_disk()).unwrap();
+    for records in [1, 1, 3000, 2000, 1, 40, 5000] {
+        append(&mut dir.log, 1, records);
+    }
+    for (offset, max_bytes) in
+        [0, 1, 2, 3002, 5002].into_iter().zip([50_000, 200, 130_000].repeat(2))
+    {
+        let read = dir.reader.read(offset, max_bytes).unwrap();
+        let (bytes, kept) = (read.len(), read.try_into_mut().expect("it is not shared").capacity());
+        assert!(kept <= bytes + bytes / 4, "{bytes} bytes at offset {offset} keep {kept}");
+    }
+}

@@ -192,6 +192,8 @@ fn check_host(host: &str, cidr: bool) -> Result<(), ApiError> {
 
 /// The maximum number of entries that one request may compare, counted per filter. It takes about a tenth of a second.
 const COMPARISONS_MAX: usize = 2_000_000;
+/// Long names count as one more comparison for each this many bytes.
+const COMPARISON_BYTES: usize = 512;
 
 /// The maximum number of entries in one response, counted per filter that matches them.
 const MATCHES_MAX: usize = 10 * MAX_RECORDS_PER_USER_OP;
@@ -431,9 +433,12 @@ impl<'a> Filter<'a> {
             }
             _ => Box::new(acls.iter()),
         };
+        let own = [self.resource_name, self.principal, self.host];
+        let own_bytes: usize = own.into_iter().flatten().map(str::len).sum();
         let mut found = Vec::new();
         for acl in candidates {
-            cost.comparisons += 1;
+            let bytes = acl.resource_name.len() + acl.principal.len() + acl.host.len();
+            cost.comparisons += 1 + bytes.min(own_bytes) / COMPARISON_BYTES;
             if self.matches(acl) {
                 cost.matches += 1;
                 cost.listed.add([&acl.resource_name, &acl.principal, &acl.host].map(|it| it.len()));

@@ -106,12 +106,13 @@ fn alter(
 ) -> Result<(), ApiError> {
     let allowed = quotas_for(entity, &context.unknown_hosts)?;
     let mut keys = BTreeSet::new();
+    // Only once, because it compares names that may be long. No key is changed twice.
+    let limits = draft.image().client_quotas.get(entity).cloned();
     for op in &entry.ops {
         if !keys.insert(&op.key) {
             return Err(invalid(format!("Ignoring duplicate key {} of {}", op.key, shown(entity))));
         }
-        let limits = draft.image().client_quotas.get(entity);
-        let current = limits.and_then(|it| it.get(op.key.as_str())).copied();
+        let current = limits.as_ref().and_then(|it| it.get(op.key.as_str())).copied();
         // An existing quota can always be removed, whatever its name is.
         if op.remove {
             if current.is_some() {

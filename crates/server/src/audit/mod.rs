@@ -85,6 +85,11 @@ impl PendingEntry {
         self.asked.is_some()
     }
 
+    /// The memory of its summary, which can be six times that of the request.
+    pub fn text_bytes(&self) -> usize {
+        self.asked.as_ref().map_or(0, RequestSummary::text_bytes)
+    }
+
     /// Whether this request is decided even if its client disconnects before its turn.
     pub fn is_change(&self) -> bool {
         self.class == RequestClass::Change

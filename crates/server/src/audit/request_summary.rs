@@ -45,7 +45,7 @@ pub fn class(request: &ControllerRequest) -> RequestClass {
 #[derive(Clone, PartialEq, Debug)]
 pub struct RequestSummary {
     /// As JSON text. Thousands of requests may wait with their summaries, and a [`Value`] takes fifty times the memory.
-    what: String,
+    what: Box<str>,
     /// A secret value was left out. Error messages may repeat it.
     pub has_secret: bool,
     /// Number of elements that were left out because of the limit, without their nested elements.
@@ -53,6 +53,11 @@ pub struct RequestSummary {
 }
 
 impl RequestSummary {
+    /// The memory that it takes.
+    pub fn text_bytes(&self) -> usize {
+        self.what.len()
+    }
+
     /// Uses Kafka's field names.
     pub fn what(&self) -> Value {
         serde_json::from_str(&self.what).unwrap_or_default()
@@ -179,7 +184,7 @@ pub fn asked(request: &ControllerRequest) -> RequestSummary {
     };
     let more = few.more.get();
     // Elements that were left out were not checked for secrets.
-    RequestSummary { what: what.to_string(), has_secret: has_secret || more > 0, more }
+    RequestSummary { what: what.to_string().into(), has_secret: has_secret || more > 0, more }
 }
 
 fn config_value(

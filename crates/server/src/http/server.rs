@@ -36,6 +36,8 @@ const HEAD_MAX_BYTES: usize = 8 * 1024;
 const TARGET_MAX_BYTES: usize = 1024;
 /// Maximum number of header fields.
 const FIELDS_MAX: usize = 64;
+/// The time from one request of a connection to its next. One thread serves all of them, and accepts a new one only in between.
+const REQUEST_PAUSE: Duration = Duration::from_millis(10);
 
 /// Limits of the HTTP listener.
 #[derive(Clone, Copy, Debug)]
@@ -152,12 +154,20 @@ async fn converse(
     // The deadline for the next request; `None` while a response is being built.
     let due = &Mutex::new(Some(first_due));
     let set_due = move |at| *due.lock().unwrap_or_else(PoisonError::into_inner) = at;
+    let earliest = &Mutex::new(None);
+    let set_earliest = move |at| {
+        std::mem::replace(&mut *earliest.lock().unwrap_or_else(PoisonError::into_inner), at)
+    };
     let service = service_fn(move |request: hyper::Request<Incoming>| async move {
         set_due(None);
         place.is_served(true);
         // A client may send many requests at once. Other connections get their turn between them.
-        tokio::task::yield_now().await;
+        match set_earliest(None).filter(|it| Instant::now() < *it) {
+            Some(earliest) => sleep_until(earliest).await,
+            None => tokio::task::yield_now().await,
+        }
         let response = respond(pages, &request).await;
+        set_earliest(Some(Instant::now() + REQUEST_PAUSE));
         place.is_served(false);
         set_due(Some(Instant::now() + limits.next_request));
         Ok::<_, Infallible>(response.map(|page| Full::new(unread.hold(reader, page))))

@@ -94,6 +94,7 @@ async fn handle_connection(
         authentication,
         watched_broker: None,
         parsed: Vec::new(),
+        uncounted: 0,
         share: None,
         place,
     };
@@ -134,6 +135,8 @@ struct Connection {
     watched_broker: Option<WatchedBroker>,
     /// The memory of the parsed request, in addition to its frame, until its response is encoded.
     parsed: Vec<FrameMemory>,
+    /// The bytes of the current request that no budget counts yet. Its parts may be small only one by one.
+    uncounted: usize,
     /// The memory of the current response.
     share: Option<Share>,
     place: Option<Place>,
@@ -187,6 +190,7 @@ impl Connection {
         if self.authentication.expects_bare_token() {
             return self.bare_token(frame).await;
         }
+        self.uncounted = self.reader.memory().map_or(frame.len(), |_| 0);
         let frame = RequestFrame::decode(frame)?;
         self.authentication.allows(frame.api, received).map_err(CloseReason::NotAuthenticated)?;
         let queue = self.queue(frame.client_id.as_deref());
@@ -259,7 +263,7 @@ impl Connection {
         let has_room = match &mut self.share {
             Some(share) => share.fit(size),
             None => {
-                self.share = self.context.responses.take_now(self.holder(), size);
+                self.share = self.context.responses.take_now(self.holder().into(), size);
                 self.share.is_some()
             }
         };
@@ -369,7 +373,9 @@ impl Connection {
     }
 
     fn count_parsed(&mut self, bytes: usize) -> Result<(), FrameError> {
+        let bytes = bytes + self.uncounted;
         let memory = self.context.parsed.count_parsed(bytes, || self.holder())?;
+        self.uncounted = if memory.is_some() { 0 } else { bytes };
         self.parsed.extend(memory);
         Ok(())
     }
@@ -464,7 +470,9 @@ impl Connection {
             context.unknown_hosts = Box::pin(unknown).await;
         }
         let reader = self.context.members.reader(&request, &context);
-        let reply = match self.context.audit.begin(frame, &context, &request) {
+        let noted = self.context.audit.begin(frame, &context, &request);
+        self.count_parsed(noted.as_ref().map_or(0, |it| it.text_bytes()))?;
+        let reply = match noted {
             Some(noted) if noted.needs_result() => {
                 Box::pin(self.request_with_audit(noted, context, request, bytes)).await?
             }

@@ -10,8 +10,7 @@ use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::{Instant, timeout_at};
 
-/// Approximate maximum of bytes that are read ahead of the current frame. Also the first step by which the buffer
-/// grows.
+/// Approximate maximum of bytes that are read ahead of the current frame. A buffer of this size needs no budget.
 const READ_AHEAD: usize = 16 * 1024;
 /// A parsed request counts if it uses more memory than this. Smaller ones are served when the budget is used up.
 const PARSED_UNCOUNTED: usize = READ_AHEAD;
@@ -80,7 +79,7 @@ impl Budget {
             return PARSED_UNCOUNTED;
         }
         let holder = holder();
-        self.lock().free(holder).max(PARSED_UNCOUNTED)
+        self.lock().free(holder.into()).max(PARSED_UNCOUNTED)
     }
 
     /// Counts the memory of a parsed request. Requests are parsed at the same time, so memory that was free before may
@@ -96,10 +95,10 @@ impl Budget {
 
     fn take(&self, holder: Holder, bytes: usize) -> Result<usize, FrameError> {
         let mut ledger = self.lock();
-        if ledger.free(holder) < bytes {
+        if ledger.free(holder.into()) < bytes {
             return Err(FrameError::Memory);
         }
-        ledger.add(holder, bytes);
+        ledger.add(holder.into(), bytes);
         Ok(bytes)
     }
 }
@@ -131,7 +130,7 @@ impl FrameMemory {
 
 impl Drop for Taken {
     fn drop(&mut self) {
-        self.budget.lock().give_back(self.holder, self.bytes);
+        self.budget.lock().give_back(self.holder.into(), self.bytes);
     }
 }
 
@@ -149,14 +148,16 @@ pub struct FrameReader {
     buffer: BytesMut,
     limit: usize,
     bounds: Option<Bounds>,
-    /// The part of the budget for the buffer, and for the frame taken from it.
+    /// The part of the budget for the buffer.
     taken: Option<FrameMemory>,
+    /// The part for the newest frame.
+    of_frame: Option<FrameMemory>,
 }
 
 impl FrameReader {
     /// Refuses frames above `limit` bytes as soon as their prefix is read.
     pub fn new(limit: usize) -> FrameReader {
-        FrameReader { buffer: BytesMut::new(), limit, bounds: None, taken: None }
+        FrameReader { buffer: BytesMut::new(), limit, bounds: None, taken: None, of_frame: None }
     }
 
     /// For connections from outside: large frames share a budget, and each frame must arrive in time. `holder` is
@@ -181,16 +182,13 @@ impl FrameReader {
     /// The budget part of the newest frame, if it is a large one. Code that keeps the frame's bytes must keep this
     /// too.
     pub fn memory(&self) -> Option<FrameMemory> {
-        self.taken.clone()
+        self.of_frame.clone()
     }
 
     /// The next frame without its prefix. Cancel-safe: call it again, and no byte is lost.
     pub async fn next(&mut self, from: &mut (impl AsyncRead + Unpin)) -> Result<Bytes, FrameError> {
-        if self.taken.is_some() && self.buffer.len() <= READ_AHEAD {
-            // The previous frame was large and has its response. Frees its memory before the next frame.
-            self.buffer = BytesMut::from(&self.buffer[..]);
-            self.taken = None;
-        }
+        // The previous frame has its response.
+        self.of_frame = None;
         let mut begun = None;
         loop {
             if let Some(frame) = self.take()? {
@@ -243,7 +241,13 @@ impl FrameReader {
             return Ok(None);
         }
         self.buffer.advance(prefix.len());
-        Ok(Some(self.buffer.split_to(wanted).freeze()))
+        let frame = self.buffer.split_to(wanted).freeze();
+        if self.buffer.capacity() == 0 {
+            // Even an empty rest would keep the frame's memory.
+            self.buffer = BytesMut::new();
+        }
+        self.of_frame = self.taken.take();
+        Ok(Some(frame))
     }
 
     /// How many bytes of the current frame are missing, according to its prefix.
@@ -252,32 +256,41 @@ impl FrameReader {
         (usize::try_from(prefix).unwrap_or(0) + 4).saturating_sub(self.buffer.len())
     }
 
-    /// The buffer doubles with the received bytes. So its size is at most twice the bytes that have arrived, whatever
-    /// the prefix says.
     async fn read_some(
         &mut self,
         from: &mut (impl AsyncRead + Unpin),
     ) -> Result<usize, FrameError> {
-        let received = self.buffer.len();
-        let more = match received {
-            0 => IDLE_BYTES,
-            _ => received.min(self.missing()).max(READ_AHEAD),
-        };
-        if self.buffer.capacity() - received < more.min(READ_AHEAD) / 4 {
-            if let Some(bounds) = &self.bounds
-                && received >= READ_AHEAD
-            {
-                match &self.taken {
-                    Some(taken) => taken.grow(more)?,
-                    None => {
-                        let holder = (bounds.holder)();
-                        self.taken = Some(FrameMemory::take(&bounds.budget, holder, more)?);
-                    }
-                }
+        let (received, missing) = (self.buffer.len(), self.missing());
+        let spare = self.buffer.capacity() - received;
+        if received < READ_AHEAD {
+            if spare < IDLE_BYTES / 4 {
+                self.grow(missing.min(READ_AHEAD - received).max(IDLE_BYTES));
             }
-            self.buffer.reserve(more);
+        } else if spare == 0 {
+            // It doubles, whatever the prefix says. It ends with the frame, so no later frame keeps it.
+            let more = received.min(missing);
+            self.count(more)?;
+            self.grow(more);
         }
         Ok(from.read_buf(&mut self.buffer).await?)
+    }
+
+    fn count(&mut self, more: usize) -> Result<(), FrameError> {
+        match (&self.taken, &self.bounds) {
+            (Some(taken), _) => taken.grow(more)?,
+            (None, Some(Bounds { budget, holder, .. })) => {
+                self.taken = Some(FrameMemory::take(budget, holder(), more)?);
+            }
+            (None, None) => {}
+        }
+        Ok(())
+    }
+
+    /// Makes room for exactly this many bytes. `reserve` may take far more than was counted.
+    fn grow(&mut self, more: usize) {
+        let mut larger = BytesMut::with_capacity(self.buffer.len() + more);
+        larger.extend_from_slice(&self.buffer);
+        self.buffer = larger;
     }
 }
 
@@ -463,6 +476,38 @@ mod tests {
             assert!(first.next(&mut to_first).await.is_err());
             assert_eq!(reader().next(&mut &wire[..]).await.unwrap().len(), 200_000);
         });
+    }
+
+    /// A frame that ended just behind the buffer doubled it, and the beginning of the next frame kept it.
+    #[test]
+    fn buffer_never_exceeds_what_is_counted() {
+        let mut prng = quorate_base::Prng::new(1);
+        for _ in 0..200 {
+            let mut size = || (1 << prng.below(21)) - 1 + prng.below(3000) as usize;
+            let sizes = [(); 8].map(|()| size());
+            let mut wire = Vec::new();
+            for size in sizes {
+                wire.extend((size as i32).to_be_bytes());
+                wire.extend_from_slice(&vec![7; size]);
+            }
+            let (budget, mut wire) = (Budget::new(64 << 20), &wire[..]);
+            let mut reader =
+                FrameReader::new(4 << 20).bounded(budget.clone(), HOUR, || stranger(1));
+            for size in sizes {
+                let frame = run(reader.next(&mut wire)).unwrap();
+                assert_eq!(frame.len(), size);
+                let buffer = size + reader.buffer.capacity();
+                assert!(buffer <= budget.used() + READ_AHEAD + IDLE_BYTES, "{size} of {sizes:?}");
+                assert!(budget.used() == 0 || frame.is_unique(), "{size} of {sizes:?}");
+                if prng.chance(1, 2) {
+                    let watch = async {
+                        timeout_at(Instant::now(), reader.watch_for_close(&mut wire)).await
+                    };
+                    let _ = run(watch);
+                    assert!(reader.buffer.capacity() <= READ_AHEAD + IDLE_BYTES);
+                }
+            }
+        }
     }
 
     #[test]

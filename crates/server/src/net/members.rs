@@ -4,7 +4,7 @@
 //! A listener without authentication cannot verify who sent a request, even if it claims to come from a voter. There
 //! only the address counts: the listeners of voters and registered brokers are known.
 
-use super::memory::{Holder, Trust};
+use super::memory::{Account, Holder, Level, Payer, Trust};
 use super::resolver::Resolver;
 use crate::driver::core::PublishedImage;
 use crate::driver::lanes::Lane;
@@ -18,6 +18,7 @@ use quorate_metadata::Broker;
 use quorate_protocol::ControllerRequest;
 use quorate_raft::ReplicaStatus;
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -121,8 +122,8 @@ impl Members {
         }
     }
 
-    /// Who the memory of a response is counted for. Only fetches of voters use the memory reserved for the quorum.
-    pub fn reader(&self, request: &ControllerRequest, context: &RequestContext) -> Holder {
+    /// Who the memory of a response is counted for. Only fetches use the memory reserved for voters and brokers.
+    pub fn reader(&self, request: &ControllerRequest, context: &RequestContext) -> Account {
         let (principal, address) = context.charged_to();
         let named = match request {
             ControllerRequest::Fetch(it) => Some(it.fetching_replica()),
@@ -132,12 +133,22 @@ impl Members {
         // A voter fetches without its id while it compares logs, after each start and each election.
         let by_client_id = || self.claimed_voter(context.client_id.as_ref()?);
         let replica = named.and_then(|id| NodeId::known(id.0).or_else(by_client_id));
-        let holder = self.holder(address, Some(principal));
-        let is_voter = replica.is_some_and(|id| self.is_voter(id, context));
-        match is_voter {
-            true => holder,
-            false => Holder { trust: holder.trust.min(Trust::Known), ..holder },
+        let account = Account::from(self.holder(address, Some(principal)));
+        if replica.is_some_and(|id| self.is_voter(id, context)) {
+            return account;
         }
+        let acts_for_cluster = self.acts_for_cluster(principal, address);
+        let is_node = || self.has(address) && self.may_replicate(principal, address);
+        if named.is_some() && (acts_for_cluster || is_node()) {
+            return Account { level: Level::Broker, ..account };
+        }
+        let payer = match acts_for_cluster || *principal == Principal::anonymous() {
+            true => account.payer,
+            false => {
+                Payer::User(BuildHasherDefault::<DefaultHasher>::new().hash_one(&*principal.name))
+            }
+        };
+        Account { level: account.level.min(Level::Known), payer }
     }
 
     /// Where a request waits for the core thread. A user who will be refused takes no place of the cluster's nodes.
@@ -324,226 +335,4 @@ async fn addresses(names: &Resolver, hosts: &BTreeSet<String>) -> (BTreeSet<IpAd
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use quorate_protocol::messages::FetchSnapshotRequest;
-    use quorate_protocol::records::AccessControlEntryRecord;
-    use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-
-    const VOTER: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 2));
-    const ELSEWHERE: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 9));
-
-    fn from(client_address: IpAddr, user: &str) -> RequestContext {
-        RequestContext {
-            client_address,
-            principal: Principal::user(user),
-            ..RequestContext::internal(0)
-        }
-    }
-
-    fn fetch(replica_id: NodeId) -> ControllerRequest {
-        FetchSnapshotRequest { replica_id: replica_id.0, ..Default::default() }.into()
-    }
-
-    #[test]
-    fn only_the_address_shows_who_is_a_voter_where_nobody_authenticates() {
-        let members = Members::fixed([(NodeId(2), [VOTER].into()), (NodeId(3), [].into())].into());
-        let trust = |id, address| members.reader(&fetch(id), &from(address, "ANONYMOUS")).trust;
-        assert_eq!(trust(NodeId(2), VOTER), Trust::Quorum);
-        assert_eq!(trust(NodeId(2), ELSEWHERE), Trust::Stranger);
-        assert_eq!(trust(NodeId(3), VOTER), Trust::Known, "the address of another voter");
-        assert_eq!(trust(NodeId(-1), VOTER), Trust::Known, "a client on a voter's machine");
-        let while_comparing = |address| {
-            let context = RequestContext {
-                client_id: Some("quorate-2".into()),
-                ..from(address, "ANONYMOUS")
-            };
-            members.reader(&fetch(NodeId(-1)), &context).trust
-        };
-        assert_eq!([VOTER, ELSEWHERE].map(while_comparing), [Trust::Quorum, Trust::Stranger]);
-    }
-
-    #[test]
-    fn broker_is_resolved_again_after_a_minute() {
-        let mut image = quorate_metadata::Image::empty();
-        image
-            .apply(&quorate_protocol::records::RegisterBrokerRecord::default().into())
-            .expect("applies");
-        let published = watch::channel(PublishedImage { image, offset: 0, has_caught_up: true }).1;
-        let [first, soon, later] = [0, 1, 6].map(|round| broker_hosts(&published, round));
-        assert!(first == soon && first != later);
-    }
-
-    #[test]
-    fn user_gets_no_lane_of_the_clusters_nodes() {
-        let open = Members::fixed([(NodeId(2), [VOTER].into())].into());
-        let rules =
-            AuthorizerConfig { super_users: vec![Principal::user("node")], ..Default::default() };
-        let secured = open.clone().secured(rules);
-        let listing = |user| {
-            let mut members = secured.clone();
-            members.authorizer.as_mut().unwrap().controllers = vec![Principal::user(user)];
-            members
-        };
-        for (members, user, address, client_id, expected) in [
-            (&listing("node"), "node", VOTER, "quorate-2", Lane::Voters),
-            (&listing("controller"), "node", VOTER, "quorate-2", Lane::Raft),
-            (&secured, "alice", VOTER, "quorate-2", Lane::Clients),
-            (&secured, "node", ELSEWHERE, "raft-client-2", Lane::Voters),
-            (&secured, "node", VOTER, "raft-client-11", Lane::Raft),
-            (&open, "ANONYMOUS", VOTER, "quorate-2", Lane::Voters),
-            (&open, "ANONYMOUS", ELSEWHERE, "quorate-2", Lane::Raft),
-        ] {
-            let context =
-                RequestContext { client_id: Some(client_id.into()), ..from(address, user) };
-            assert_eq!(
-                members.lane(&fetch(NodeId(2)), &context, 100),
-                expected,
-                "{user} at {address}"
-            );
-        }
-    }
-
-    #[test]
-    fn forwarded_request_waits_with_the_clients() {
-        let members = Members::fixed([(NodeId(2), [VOTER].into())].into());
-        let mut context = from(VOTER, "controller");
-        context.client_id = Some("quorate-2".into());
-        let describe = quorate_client::quorum_request().into();
-        assert_eq!(members.lane(&describe, &context, 100), Lane::Voters);
-        context.envelope_sender = Some(quorate_controller::EnvelopeSender {
-            principal: Principal::user("broker"),
-            address: ELSEWHERE,
-            node_id: None,
-            is_believed: true,
-        });
-        assert_eq!(members.lane(&describe, &context, 100), Lane::Clients);
-    }
-
-    #[test]
-    fn token_in_a_controllers_name_gets_nothing_of_the_voters() {
-        let controllers = vec![Principal::user("controller")];
-        let rules = AuthorizerConfig { controllers, ..Default::default() };
-        let open = Members::fixed([(NodeId(2), [VOTER].into())].into());
-        let members = Members { authorizer: Some(rules), ..open };
-        let share = |token_authenticated| {
-            let mut context = from(VOTER, "controller");
-            context.principal.token_authenticated = token_authenticated;
-            context.client_id = Some("quorate-2".into());
-            let fetch = fetch(NodeId(-1));
-            (members.reader(&fetch, &context).trust, members.lane(&fetch, &context, 100))
-        };
-        assert_eq!(share(false), (Trust::Quorum, Lane::Voters));
-        assert_eq!(share(true), (Trust::Known, Lane::Raft));
-    }
-
-    #[tokio::test]
-    async fn voter_that_was_never_called_is_reached_without_dns() {
-        static IS_DOWN: AtomicBool = AtomicBool::new(false);
-        let names = Resolver::with(1, |_| match IS_DOWN.load(Relaxed) {
-            true => Err(std::io::Error::other("Temporary failure in name resolution")),
-            false => Ok(vec![VOTER]),
-        });
-        // The core thread has published no voters before the first round.
-        let (publish, source) = watch::channel(());
-        let mut found = look_up_always(names.clone(), source, |_, round| {
-            (round > 0)
-                .then(|| (NodeId(2), (round, ["two".to_owned()].into())))
-                .into_iter()
-                .collect()
-        });
-        publish.send_replace(());
-        let resolved = found.wait_for(|it| it.values().any(|all| all.contains(&VOTER)));
-        assert!(tokio::time::timeout(LOOK_UP_INTERVAL / 2, resolved).await.is_ok());
-        IS_DOWN.store(true, Relaxed);
-        assert_eq!(names.addresses("two", 1).await.unwrap()[0].ip(), VOTER);
-    }
-
-    /// Otherwise one host could log in, or use memory, as any number of clients.
-    #[test]
-    fn addresses_of_one_ipv6_network_are_one_client() {
-        let address = |text: &str| text.parse::<IpAddr>().expect("an address");
-        let [voter, voter_2] = ["2001:db8::1", "2001:db8::2"].map(address);
-        let voters = [(NodeId(1), [voter].into()), (NodeId(2), [voter_2].into())].into();
-        let members = Members::fixed(voters);
-        let holder = |text| members.holder(address(text), None);
-        assert_eq!(holder("2001:db8::7"), holder("2001:db8::ffff:1:2:3"));
-        assert_ne!(holder("2001:db8::7"), holder("2001:db8:0:1::7"));
-        assert_ne!(holder("2001:db8::1"), holder("2001:db8::2"), "voters may share a network");
-        assert_ne!(holder("10.0.0.1"), holder("10.0.0.2"));
-    }
-
-    #[test]
-    fn users_with_the_right_cluster_action_belong_to_the_quorum() {
-        let mut image = quorate_metadata::Image::empty();
-        let record = AccessControlEntryRecord {
-            resource_type: 4,
-            resource_name: "kafka-cluster".into(),
-            pattern_type: 3,
-            principal: "User:controller".into(),
-            host: "*".into(),
-            operation: Operation::ClusterAction as i8,
-            permission_type: 3,
-            ..Default::default()
-        };
-        image.apply(&record.into()).expect("applies");
-        let published = watch::channel(PublishedImage { image, offset: 0, has_caught_up: false }).1;
-        let everybody =
-            AuthorizerConfig { allow_everyone_if_no_acl_found: true, ..Default::default() };
-        let members = Members {
-            authorizer: Some(everybody.clone()),
-            rights: Some((everybody, published)),
-            ..Members::fixed([(NodeId(2), [VOTER].into())].into())
-        };
-        let user = |name| members.holder(ELSEWHERE, Some(&Principal::user(name))).trust;
-        assert_eq!([user("controller"), user("alice")], [Trust::Quorum, Trust::Known]);
-        let fetches = |name| members.reader(&fetch(NodeId(2)), &from(ELSEWHERE, name)).trust;
-        assert_eq!([fetches("controller"), fetches("alice")], [Trust::Quorum, Trust::Known]);
-        for (name, charged) in [("controller", "admin"), ("alice", "alice")] {
-            let (principal, address) = (Principal::user(name), ELSEWHERE);
-            let sender = quorate_controller::EnvelopeSender {
-                principal,
-                address,
-                node_id: None,
-                is_believed: false,
-            };
-            let mut context =
-                RequestContext { envelope_sender: Some(sender), ..from(VOTER, "admin") };
-            members.check_sender(&mut context);
-            assert_eq!(*context.charged_to().0, Principal::user(charged));
-        }
-        assert_eq!(members.holder(ELSEWHERE, None).trust, Trust::Stranger);
-    }
-
-    #[tokio::test]
-    async fn addresses_stay_while_no_name_server_responds() {
-        let (found, seen) = watch::channel(Addresses::new());
-        let (mut done, is_silent) = (BTreeMap::new(), Arc::new(AtomicBool::new(false)));
-        let silent = is_silent.clone();
-        let names = Resolver::with(2, move |_| match silent.load(Relaxed) {
-            false => Ok(vec![VOTER]),
-            true => Err(std::io::Error::other("no such name")),
-        });
-        let hosts = |round| [(NodeId(2), (round, ["two".to_owned()].into()))].into();
-        for round in 0..3 {
-            look_up(&names, hosts(round), &mut done, &found).await;
-            assert_eq!(*seen.borrow(), [(NodeId(2), [VOTER].into())].into(), "round {round}");
-            is_silent.store(true, Relaxed);
-        }
-        look_up(&names, BTreeMap::new(), &mut done, &found).await;
-        assert!(seen.borrow().is_empty());
-    }
-
-    #[tokio::test]
-    async fn unknown_name_of_one_listener_hides_no_other() {
-        let names = Resolver::with(3, |name| match name {
-            "b" => Ok(vec![VOTER]),
-            _ => Err(std::io::Error::other("Name or service not known")),
-        });
-        let ((found, seen), mut done) = (watch::channel(Addresses::new()), BTreeMap::new());
-        let hosts = [(NodeId(2), (0, ["a", "b"].map(str::to_owned).into()))];
-        look_up(&names, hosts.into(), &mut done, &found).await;
-        assert_eq!(seen.borrow()[&NodeId(2)], [VOTER].into());
-        assert!(done.is_empty(), "the next round tries again");
-    }
-}
+mod tests;

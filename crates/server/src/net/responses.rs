@@ -3,7 +3,7 @@
 //! can use.
 
 use super::connection::CloseReason;
-use super::memory::{Holder, Ledger, Trust};
+use super::memory::{Account, Ledger, Level};
 use super::read_turns::ReadTurns;
 use super::waiting_records::WaitingRecords;
 use crate::driver::queue::Reply;
@@ -53,18 +53,18 @@ struct State {
     waiting: usize,
     /// When a response was last refused for lack of memory.
     refused: Option<Instant>,
-    /// Number of responses above [`SMALL_BYTES`], by the trust in their clients.
-    large: [usize; Trust::ALL.len()],
+    /// Number of responses above [`SMALL_BYTES`], by the level of their clients.
+    large: [usize; Level::ALL.len()],
     /// Bytes that were released since the waiting responses were last woken up.
     freed_bytes: usize,
 }
 
 impl State {
-    /// Takes up to `wanted` bytes, but at least `least`. At each level of trust, one large response is always
+    /// Takes up to `wanted` bytes, but at least `least`. At each level, one large response is always
     /// allowed, whatever its size.
-    fn take(&mut self, reader: Holder, wanted: usize, least: usize) -> Option<usize> {
+    fn take(&mut self, reader: Account, wanted: usize, least: usize) -> Option<usize> {
         let free = self.ledger.free(reader);
-        if free < least && least > SMALL_BYTES && self.large[reader.trust as usize] > 0 {
+        if free < least && least > SMALL_BYTES && self.large[reader.level as usize] > 0 {
             return None;
         }
         let bytes = wanted.min(free / PART_OF_FREE).max(least);
@@ -73,7 +73,7 @@ impl State {
     }
 
     /// Takes exactly `bytes`. If there is no room, records the refusal.
-    fn take_or_refuse(&mut self, reader: Holder, bytes: usize) -> Option<usize> {
+    fn take_or_refuse(&mut self, reader: Account, bytes: usize) -> Option<usize> {
         let taken = self.take(reader, bytes, bytes);
         if taken.is_none() {
             self.refused = Some(Instant::now());
@@ -81,16 +81,16 @@ impl State {
         taken
     }
 
-    fn add(&mut self, reader: Holder, bytes: usize) {
+    fn add(&mut self, reader: Account, bytes: usize) {
         self.ledger.add(reader, bytes);
-        self.large[reader.trust as usize] += usize::from(bytes > SMALL_BYTES);
+        self.large[reader.level as usize] += usize::from(bytes > SMALL_BYTES);
     }
 
     /// Returns whether to wake up the waiting responses. This is not done for each small response, because there may
     /// be thousands of both.
-    fn give_back(&mut self, reader: Holder, bytes: usize) -> bool {
+    fn give_back(&mut self, reader: Account, bytes: usize) -> bool {
         self.ledger.give_back(reader, bytes);
-        self.large[reader.trust as usize] -= usize::from(bytes > SMALL_BYTES);
+        self.large[reader.level as usize] -= usize::from(bytes > SMALL_BYTES);
         self.freed_bytes += bytes;
         let is_time = self.waiting > 0
             && (bytes > SMALL_BYTES || self.freed_bytes >= READ_MIN || self.ledger.held() == 0);
@@ -104,7 +104,7 @@ impl State {
 /// The memory of one response. Dropping it releases the memory.
 pub struct Share {
     shared: Arc<Shared>,
-    reader: Holder,
+    reader: Account,
     bytes: usize,
 }
 
@@ -195,14 +195,14 @@ impl ResponseMemory {
     }
 
     /// Takes memory for a response that already exists; `None` if there is no room.
-    pub fn take_now(&self, reader: Holder, bytes: usize) -> Option<Share> {
+    pub fn take_now(&self, reader: Account, bytes: usize) -> Option<Share> {
         let shared = self.shared.clone();
         let bytes = shared.lock().take_or_refuse(reader, bytes)?;
         Some(Share { shared, reader, bytes })
     }
 
     /// Waits for memory: up to `wanted` bytes, and at least `least`.
-    async fn take(&self, reader: Holder, wanted: usize, least: usize) -> Share {
+    async fn take(&self, reader: Account, wanted: usize, least: usize) -> Share {
         let shared = &self.shared;
         let mut waiting = None;
         loop {
@@ -221,7 +221,7 @@ impl ResponseMemory {
     /// Waits for the memory of records that a response already has. They use memory meanwhile, so this fails if too many wait.
     async fn take_for_records(
         &self,
-        reader: Holder,
+        reader: Account,
         response: &AnyResponse,
     ) -> Result<Option<Share>, CloseReason> {
         let Some(records) = records(response).filter(|it| !it.is_empty()) else { return Ok(None) };
@@ -236,7 +236,7 @@ impl ResponseMemory {
     pub async fn complete(
         &self,
         source: &Arc<dyn LogSource>,
-        reader: Holder,
+        reader: Account,
         reply: Reply,
     ) -> Result<(AnyResponse, Option<Share>), CloseReason> {
         let wanted = match reply.fill {
@@ -285,14 +285,14 @@ impl ResponseMemory {
         response: AnyResponse,
         fill: DiskRead,
     ) -> io::Result<(Share, AnyResponse)> {
-        let places = match share.reader.trust {
-            Trust::Quorum => &self.shared.voter_reads,
-            Trust::Known | Trust::Stranger => &self.shared.other_reads,
+        let places = match share.reader.level {
+            Level::Quorum => &self.shared.voter_reads,
+            Level::Broker | Level::Known | Level::Stranger => &self.shared.other_reads,
         };
         // A voter must not wait behind other readers.
-        let turn = match share.reader.trust {
-            Trust::Quorum => None,
-            Trust::Known | Trust::Stranger => self.shared.turns.wait(&fill).await,
+        let turn = match share.reader.level {
+            Level::Quorum => None,
+            Level::Broker | Level::Known | Level::Stranger => self.shared.turns.wait(&fill).await,
         };
         let place = places.clone().acquire_owned().await.map_err(io::Error::other)?;
         let source = source.clone();
@@ -324,8 +324,11 @@ mod tests {
 
     const MIB: usize = 1 << 20;
 
-    fn address(last: u8) -> Holder {
-        Holder { trust: Trust::Stranger, address: [10, 0, 0, last].into() }
+    fn address(last: u8) -> Account {
+        Account {
+            level: Level::Stranger,
+            payer: crate::net::memory::Payer::Address([10, 0, 0, last].into()),
+        }
     }
 
     #[tokio::test]
@@ -341,7 +344,7 @@ mod tests {
         assert!(sizes.is_sorted_by(|a, b| a >= b) && sizes.len() > 10, "{sizes:?}");
         assert!(memory.used() <= 16 * MIB, "no more than half of what all strangers may have");
         assert_eq!(memory.take(address(2), 4 * MIB, READ_MIN).await.bytes, 4 * MIB);
-        let voter = Holder { trust: Trust::Quorum, ..address(1) };
+        let voter = Account { level: Level::Quorum, ..address(1) };
         assert_eq!(memory.take(voter, 8 * MIB, READ_MIN).await.bytes, 8 * MIB);
         assert!(!memory.is_short());
         drop(held);
