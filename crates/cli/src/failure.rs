@@ -5,7 +5,7 @@ use quorate_storage::StorageError;
 use std::fmt;
 
 /// Why a command did not do what was asked.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Failure {
     /// For the user; says what to do next.
     pub message: String,

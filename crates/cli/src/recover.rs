@@ -292,6 +292,12 @@ fn refusals(parsed: &Parsed, plan: &Plan, probed: &[ProbeResult]) -> Vec<String>
         parsed.values("ignore-voter").flat_map(|list| list.split(',')).map(str::trim).collect();
     let clock = wall_clock::doubt(parsed, plan.attempt, plan.source().inspection.log.written_ms());
     let mut out = Vec::from_iter(clock.map(|why| format!("- {why}")));
+    let is_probed = |name: &str| {
+        probed.iter().any(|it| it.address == name || it.id.is_some_and(|id| id.to_string() == name))
+    };
+    for name in ignored.iter().filter(|it| !is_probed(it)) {
+        outln!("note: --ignore-voter {name} has no effect, because no such controller was asked");
+    }
     for it in probed {
         let id = it.id.map(|id| id.to_string());
         let is_ignored = |name: &str| ignored.contains(&name);

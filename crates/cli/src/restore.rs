@@ -1,5 +1,6 @@
 //! `quorate restore`: create a new quorum from a backup.
 
+mod attempt;
 mod brokers;
 mod summary;
 
@@ -103,7 +104,8 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
             "WARNING: {damage}. The rest of the backup is used. Make a new backup in an empty directory.\n"
         );
     }
-    let attempt = attempt(parsed)?;
+    let attempt = attempt::from_args(parsed)?;
+    let is_new = attempt::check_is_new(parsed, attempt);
     let config = parsed.value("config").map(|file| {
         Ok::<_, Failure>((
             file,
@@ -144,6 +146,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
             stale_brokers::unclean_topics(&restored.image, Some(file), &voters)?;
     }
     let checksum = |voters: &InitialVoters, config: &StorageConfig| {
+        is_new.clone()?;
         same_checksum(parsed, restored.checksum(&describe_quorum(&cluster_id, voters, config)))
     };
     out!("{}", summary::text(&restored));
@@ -463,20 +466,6 @@ fn check_nobody_is_alive(
             Err(Failure { message: format!("refused, nothing was written: {why}"), exit_code: 3 })
         }
     }
-}
-
-/// A number that is not a recent time is a mistake. It would give the quorum numbers that were used before.
-fn attempt(parsed: &Parsed) -> Result<Attempt, Failure> {
-    let now = Attempt::at(wall_ms());
-    let Some(text) = parsed.value("attempt") else { return Ok(now) };
-    let attempt = text.parse().ok().map(Attempt::from_number);
-    let is_time = |it: &Attempt| it.leader_epoch() > 0 && *it <= now;
-    attempt.filter(is_time).ok_or_else(|| {
-        Failure::usage(format!(
-            "--attempt: {text} is not a recent time in seconds since 1970; now it is {}",
-            now.number()
-        ))
-    })
 }
 
 fn target(args: &Parsed) -> Result<Target, Failure> {

@@ -79,7 +79,14 @@ fn later_restore_has_higher_epoch_and_belongs_to_the_service() {
     drop(first);
     let from = to.display().to_string();
     let mut epochs = Vec::new();
-    for attempt in ["1790000000", "1790000001"] {
+    let now = quorate_server::driver::clock::wall_ms() / 1000;
+    let (old, unused) = ((now - 600).to_string(), Node::dynamic(1));
+    let options = ["--config", &unused.file(), "--attempt", &old, "--standalone", "--no-probe"];
+    let restore =
+        |more: &[&str]| quorate(&[&["restore", "--from", &from][..], &options, more].concat());
+    restore(&[]).assert_err(3, "with a new attempt");
+    restore(&["--checksum", "0"]).assert_err(3, "this restore has the checksum");
+    for attempt in &[now - 1, now].map(|it| it.to_string()) {
         let new = Node::dynamic(1);
         fs::create_dir(new.dir()).expect("a directory");
         // Only root may give it away.

@@ -47,17 +47,10 @@ fn restore_does_not_lock_the_controllers_out() {
         fs::write(node.file(), fs::read_to_string(node.file()).unwrap() + &settings).unwrap();
         node
     };
+    let attempt = (quorate_server::driver::clock::wall_ms() / 1000).to_string();
     let restore = |node: &Node, more: &[&str]| {
-        let all = [
-            "restore",
-            "--from",
-            &from,
-            "-c",
-            &node.file(),
-            "--attempt",
-            "1790000000",
-            "--no-probe",
-        ];
+        let all =
+            ["restore", "--from", &from, "-c", &node.file(), "--attempt", &attempt, "--no-probe"];
         quorate(&[&all[..], more].concat())
     };
     let add = ["--add-scram", "SCRAM-SHA-256=[name=second,password=new]"];

@@ -195,6 +195,31 @@ fn directories_with_one_name_get_separate_copies_and_no_endpoint_is_ignored() {
     assert_eq!(fs::read_dir(copies).expect("it exists").count(), 2);
 }
 
+#[test]
+fn no_copy_is_put_among_a_brokers_partitions() {
+    let temp = TempDir::new().expect("a temporary folder");
+    let (root, broker) = (voter(&temp, "node", (1, 'Q')), temp.path().join("broker"));
+    fs::create_dir(&broker).expect("created");
+    fs::write(broker.join("recovery-point-offset-checkpoint"), "").expect("written");
+    let [root, copies] = [root, broker.join("copies")].map(|it| it.display().to_string());
+    let options = ["--no-probe", "--trust-clock", "--execute", "--accept-loss", "--backup-dir"];
+    let refused = quorate(&[&["recover", &root][..], &options, &[&copies]].concat());
+    refused.assert_err(1, "a broker does not start with another folder");
+    assert_eq!(fs::read_dir(broker).expect("it exists").count(), 1);
+}
+
+#[test]
+fn damaged_log_is_no_reason_to_format_a_directory() {
+    let temp = TempDir::new().expect("a temporary folder");
+    let root = voter(&temp, "node", (1, 'Q'));
+    let mut log = fs::read(root.join(LOG)).expect("readable");
+    log[30] ^= 1;
+    fs::write(root.join(LOG), log).expect("written");
+    let checked = text(&quorate(&["fsck", root.to_str().expect("text")]));
+    assert!(checked.contains("move only __cluster_metadata-0"), "{checked}");
+    assert!(!checked.contains("format the"), "{checked}");
+}
+
 /// Its epoch would be one that controllers with a right clock ignore.
 #[test]
 fn recovery_is_refused_if_the_clock_is_years_ahead_of_the_log() {

@@ -265,3 +265,19 @@ fn proxy_at_the_own_address_is_no_other_controller() {
     format_alone(&new, "MkU3OEVBNTcwNTJENDM2Qg", ("QUORATE_BOOTSTRAP", &address)).assert_out(0, "");
     assert!(new.dir().join("meta.properties").exists());
 }
+
+#[test]
+fn other_controller_at_the_old_address_may_keep_running() {
+    let first = alone(&[]);
+    let [_second, third] = [2, 3].map(|id| added(&first, id));
+    let port = third.address.rsplit(':').next().unwrap().parse().unwrap();
+    let (node, _) = third.stop();
+    fs::remove_dir_all(node.dir()).unwrap();
+    let heir = first.observer_with(4, port, &[]);
+    heir.await_ready();
+    let moved = fs::read_to_string(node.file()).unwrap();
+    let moved =
+        moved.replace(&heir.address, &format!("127.0.0.1:{}", quorate_testkit::free_port()));
+    fs::write(node.file(), moved).unwrap();
+    dry_run(&node, &first, &[]).assert_out(0, "make controller 3 a voter");
+}

@@ -21,10 +21,19 @@ pub struct Text {
     pub advice: &'static str,
 }
 
-const REBUILD: &str = "if other voters hold the metadata, take this node out of the quorum, format \
-     the directory again and add the node; if this is the only copy, `quorate recover` keeps \
-     everything before this place";
-const RESTORE: &str = "put the missing file back from a copy; or, if other voters hold the metadata, format the directory again";
+/// How a node gets its metadata again. A broker's directory also has its partitions, so no advice may be to format it.
+macro_rules! fetch_again {
+    () => {
+        "if other voters have a leader: on a controller, run `quorate quorum replace-controller`. In a broker's directory, stop the node, \
+         and move only __cluster_metadata-0 away"
+    };
+}
+
+const REBUILD: &str = concat!(
+    fetch_again!(),
+    ". If this is the only copy, `quorate recover` keeps everything before this place"
+);
+const RESTORE: &str = concat!("put the missing file back from a copy. Or, ", fetch_again!());
 const OTHER_SNAPSHOT: &str = "move it away if an older snapshot and the log from there on are whole. Otherwise run `quorate quorum \
      replace-controller` if the other voters have a leader. If this is the only copy, do not format it: give `quorate recover` the \
      directories of brokers, or restore a backup";
@@ -98,7 +107,7 @@ impl Kind {
             Kind::SharedDirectoryId { id, other } => (Problem, "shared-directory-id",
                 format!("directory.id {id} is also that of {}", other.display()),
                 "one directory was copied from the other; both would vote as one replica",
-                "format one of them again, never run both"),
+                "never run both: take the copy out of log.dirs, or run `quorate quorum replace-controller` for the controller that has it"),
             Kind::OtherNodesDirectory { named, owner } => (Problem, "other-nodes-directory",
                 format!("it names node {named}, but this is the directory of node {owner}"),
                 "node.id was edited. The votes and records here are those of the other node, so no controller starts on it",
@@ -450,7 +459,7 @@ impl Kind {
             Kind::TwoVotes { epoch, kafka, own } => (Problem, "two-votes",
                 format!("in epoch {epoch}, quorum-state has a vote for {kafka} and quorate.vote one for {own}"),
                 "a node votes once in an epoch: two copies of the directory were in use, or one file comes from a copy",
-                "find out whether the directory was restored or copied; format the directory again if other voters hold the metadata"),
+                concat!("find out whether the directory was restored or copied. Then, ", fetch_again!())),
             Kind::OwnVoteIsLater { own, kafka } => (Warning, "own-vote-is-later",
                 format!("quorate.vote knows epoch {own}, quorum-state only {kafka}"),
                 "quorum-state was deleted or put back; the later one counts",

@@ -29,6 +29,6 @@ pub mod zookeeper;
 pub use findings::{Finding, Findings, Severity};
 pub use quorum::{Controller, ControllerInfo, ObservedQuorum, Program, Replica, Setting};
 pub use stop::{
-    StopController, changed_since, combined_node, failures_tolerated, keeps_vote, majority,
-    may_stop, missing_listener, stop_controller,
+    StopController, changed_since, combined_node, failures_tolerated, keeps_roles, keeps_vote,
+    majority, may_stop, missing_listener, stop_controller,
 };

@@ -244,6 +244,24 @@ pub fn keeps_vote(
     ))
 }
 
+/// Fails if a file gives a running voter other roles. A combined node's controller has another id than the node, so it would not come
+/// back as this voter. `owners` are the ids of the controllers, or else the brokers, in all files for the next start.
+pub fn keeps_roles(observed: &ObservedQuorum, id: NodeId, owners: &[NodeId]) -> Result<(), String> {
+    let report = observed.reports.get(&id).and_then(|it| it.as_ref().ok());
+    let Some(report) =
+        report.filter(|_| observed.voters.contains_key(&id) && !owners.contains(&id))
+    else {
+        return Ok(());
+    };
+    match report.report.own_broker.or_else(|| combined::controller_id(id)) {
+        Some(other) if owners.contains(&other) => Err(format!(
+            "the file changes process.roles, so node {id} would not come back as this voter. To run its controller alone, use `quorate \
+             split-config`, and name the controller's file too"
+        )),
+        _ => Ok(()),
+    }
+}
+
 /// The listener that a node would call, if all other voters are known to lack it.
 fn unknown_listener<'a>(observed: &ObservedQuorum, config: &'a StorageConfig) -> Option<&'a str> {
     let name = &config.controller_listener.as_ref()?.name;
@@ -336,6 +354,22 @@ mod tests {
 
     fn ask(observed: &ObservedQuorum, id: NodeId) -> Result<String, String> {
         may_stop(observed, id, false)
+    }
+
+    #[test]
+    fn file_with_other_roles_loses_the_vote() {
+        let (node, controller) = (NodeId(1), NodeId(10_001));
+        let keeps = |id, own_broker, owners: &[NodeId]| {
+            let mut observed = quorum(&[(id, Some(0))]);
+            let report = crate::report::NodeReport { own_broker, ..Default::default() };
+            observed
+                .reports
+                .insert(id, Ok(crate::health::TimedReport { report, ..Default::default() }));
+            keeps_roles(&observed, id, owners).is_ok()
+        };
+        assert!(!keeps(controller, Some(node), &[node]) && !keeps(node, None, &[controller]));
+        assert!(keeps(controller, Some(node), &[node, controller]), "the files of split-config");
+        assert!(keeps(controller, None, &[node]) && keeps(node, None, &[NodeId(2)]));
     }
 
     #[test]

@@ -16,7 +16,7 @@ use quorate_ops::names::printable;
 use quorate_ops::stop_node::{
     brokers_min_insync_replicas, drop_repaired, may_stop_broker, own_brokers, voters_are_known,
 };
-use quorate_ops::{ObservedQuorum, keeps_vote, may_stop, missing_listener};
+use quorate_ops::{ObservedQuorum, keeps_roles, keeps_vote, may_stop, missing_listener};
 use quorate_server::balancer::{BrokerAccess, broker_access};
 use quorate_server::survey::next_start::TrialStart;
 use quorate_storage::{FileDisk, LOCK, MetaProperties, StorageError, lock_holder, read_properties};
@@ -30,6 +30,7 @@ pub fn safe_to_stop(args: &Parsed) -> Result<(), Failure> {
     let (id, accept_outage) = (word_id(args)?, args.has("accept-outage"));
     let mut next_configs =
         args.values("config").map(NextStart::read).collect::<Result<Vec<_>, _>>()?;
+    let owners = Vec::from_iter(next_configs.iter().map(|it| it.config.node_id));
     let quorum = quorum_of(args)?;
     let mut live = LiveImage::new(quorum.observer());
     loop {
@@ -40,6 +41,7 @@ pub fn safe_to_stop(args: &Parsed) -> Result<(), Failure> {
         let verdict = next_configs
             .iter()
             .try_for_each(|it| it.check(&observed, id))
+            .and_then(|()| keeps_roles(&observed, id, &owners))
             .and_then(|()| may_stop(&observed, id, accept_outage))
             .and_then(|text| {
                 next_configs

@@ -352,8 +352,9 @@ fn static_steps(ids: &[NodeId], start: &str, removed: &[String]) -> Vec<String> 
     for id in removed {
         voters += &format!(",{id}@HOST:PORT");
         steps.push(format!(
-            "Add node {id}. Move its old directory away. Set controller.quorum.voters={voters} on it, format it \
-             (`quorate storage format --config FILE --cluster-id ID`, with no option for voters), and start it. Wait until it \
+            "Add node {id}. Set controller.quorum.voters={voters} on it. If its metadata directory also has a broker's partitions, move only \
+             __cluster_metadata-0 out of it. Otherwise move that directory away, and format it (`quorate storage format --config FILE \
+             --cluster-id ID --ignore-formatted`, with no option for voters). Start the node. Wait until it \
              is ready: only then does it know the users and ACLs. Then set the same list \
              on the other controllers, and restart them one at a time, the leader last. Go on when `quorate quorum status` \
              shows a leader and MaxFollowerLag 0."
@@ -363,4 +364,11 @@ fn static_steps(ids: &[NodeId], start: &str, removed: &[String]) -> Vec<String> 
         steps.push("Set the last list on the brokers, and restart them.".to_owned());
     }
     steps
+}
+
+#[cfg(test)]
+#[test]
+fn former_voter_keeps_its_partitions() {
+    let steps = static_steps(&[NodeId(1)], "", &["2".to_owned()]);
+    assert!(steps[2].contains("partitions, move only __cluster_metadata-0"), "{steps:?}");
 }

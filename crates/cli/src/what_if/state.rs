@@ -48,7 +48,10 @@ impl State {
                 State::of_quorum(&bootstrap, client)
             }
             (None, Some(dir)) => State::of_directory(Path::new(dir)),
-            _ => Err(Failure::usage("one of --bootstrap and --dir is needed")),
+            (None, None) => Err(Failure::usage("one of --bootstrap and --dir is needed")),
+            (Some(_), Some(_)) => {
+                Err(Failure::usage("--dir cannot be used with --bootstrap or --cluster"))
+            }
         }
     }
 

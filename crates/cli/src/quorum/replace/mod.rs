@@ -307,7 +307,12 @@ fn check_voter(
     if local.holder.is_none() {
         for address in addresses_of(id, config, described) {
             let client = Options { connect_timeout: CONNECT_TIMEOUT, ..quorum.options().clone() };
-            if !matches!(Connection::connect(&address, client), Err(ClientError::Connect { .. })) {
+            let is_gone = match Connection::connect(&address, client) {
+                // Another machine may have got that address.
+                Ok(mut it) => it.is_other_node(&view.cluster_id, id).unwrap_or(false),
+                Err(why) => matches!(why, ClientError::Connect { .. }),
+            };
+            if !is_gone {
                 return Err(refused(format!(
                     "a process that does not use {} answers at {address}, the address of controller {id}: the \
                      old directory may be alive. Stop that process, and run this again",
