@@ -397,7 +397,6 @@ impl AsFollower<'_> {
 
     fn note_successful_fetch(&mut self, cx: &Cx, leader_high_watermark: Offset) {
         let fetch_deadline = cx.now.time + self.config.fetch_timeout;
-        self.peers_mut().note_served_fetch();
         let Some(state) = self.state_mut() else {
             return;
         };

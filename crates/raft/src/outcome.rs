@@ -3,6 +3,7 @@
 use crate::RpcFailure::{Disconnected, Refused, Timeout, Unreachable};
 use crate::peers::{Outstanding, Purpose};
 use crate::raft::{Cx, Raft};
+use crate::role::RoleState;
 use crate::trusted_responses::RecoveryNews;
 use crate::{Action, LogLevel, PeerResponse, RpcFailure, RpcId};
 use quorate_base::Incident;
@@ -21,6 +22,9 @@ impl Raft {
         };
         let responded = !matches!(result, Err(Timeout | Disconnected | Refused | Unreachable));
         self.peers.note_response(&call.to, responded);
+        if self.knows_live_leader(&call, responded) {
+            self.peers.note_live_leader();
+        }
         self.note_last_response(&call, &result);
         let recovery = result.as_ref().ok().and_then(|it| self.note_trusted_response(&call.to, it));
         if result.as_ref().is_err_and(|it| *it != RpcFailure::UnsupportedVersion) {
@@ -67,6 +71,14 @@ impl Raft {
         self.told_recovery = None;
         if recovery == Some(RecoveryNews::Hint) {
             self.ask_for_recovery(cx, call.to);
+        }
+    }
+
+    /// Whether this replica leads, or its leader has just responded. It then needs no other voter to find one.
+    fn knows_live_leader(&self, call: &Outstanding, responded: bool) -> bool {
+        match &self.role {
+            RoleState::Follower(state) => responded && call.to.node == Some(state.leader),
+            _ => self.is_leader(),
         }
     }
 

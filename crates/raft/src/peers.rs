@@ -105,7 +105,8 @@ pub(crate) struct Peers {
     failures_by_node: BTreeMap<NodeId, u32>,
     /// Addresses where the last request got no response of any kind.
     silent: BTreeSet<PeerAddress>,
-    /// Those of them that were not called since a leader last served a fetch. A follower calls no other voter, so they may be back.
+    /// Those of them that were not called since this replica last knew a live leader. A follower calls no other voter, and a leader none
+    /// that fetches. So they may be back.
     not_called_since: BTreeSet<PeerAddress>,
     /// The last logged failure of each peer and its time, so that retries do not log it again.
     logged_failures: BTreeMap<PeerAddress, (Time, String)>,
@@ -159,13 +160,13 @@ impl Peers {
         self.silent.contains(at)
     }
 
-    /// The same, and that was after the last fetch that a leader has served.
+    /// The same, and that was after this replica last knew a live leader.
     pub fn is_still_silent(&self, at: &PeerAddress) -> bool {
         self.is_silent(at) && !self.not_called_since.contains(at)
     }
 
-    /// A leader has served a fetch.
-    pub fn note_served_fetch(&mut self) {
+    /// This replica leads, or its leader has responded.
+    pub fn note_live_leader(&mut self) {
         if self.not_called_since != self.silent {
             self.not_called_since.clone_from(&self.silent);
         }

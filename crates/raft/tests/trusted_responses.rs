@@ -298,3 +298,44 @@ fn old_failure_of_a_voter_lets_no_request_name_an_address() {
     let actions = one.ask(1, begin_at(2, 6, "evil"));
     assert!(calls(&actions).iter().all(|(_, host)| host != "evil"), "{actions:?}");
 }
+
+/// Both followers were restarted, one after the other. The leader's last call to each has failed, and both fetch again.
+#[test]
+fn leader_lets_no_request_name_an_address() {
+    let mut one = replica(epoch(4));
+    for (rpc, id) in begin_requests(&one.lead()) {
+        one.step(Event::Response { rpc, result: Err(RpcFailure::Refused) });
+        one.claimed(key(id), 10);
+    }
+    for epoch in [6, 7] {
+        let actions = one.ask(1, begin_at(2, epoch, "evil"));
+        assert!(calls(&actions).iter().all(|(_, host)| host != "evil"), "{actions:?}");
+    }
+}
+
+/// Most voters were down when node 1 started. Its leader responds, but has served no records yet.
+#[test]
+fn follower_that_catches_up_lets_no_request_name_an_address() {
+    let voters = NodeId::list(&[1, 2, 3, 4, 5]);
+    let (mut one, mut actions) = Setup {
+        voters,
+        state: Some(epoch(4)),
+        last_batches: vec![id_of(&last_batch())],
+        ..Setup::default()
+    }
+    .start();
+    one.ignores_describe = true;
+    while one.ms < 10_000 {
+        let refused =
+            |(rpc, _)| one.step(Event::Response { rpc, result: Err(RpcFailure::Refused) });
+        actions = calls(&actions).into_iter().flat_map(refused).collect();
+        if calls(&actions).is_empty() {
+            actions = one.timeout();
+        }
+    }
+    let (rpc, _) = one.follow(2, 5);
+    let snapshot_id = SnapshotId { end_offset: 50, epoch: 5, ..Default::default() };
+    one.respond_to_fetch(rpc, PartitionData { snapshot_id, ..from(NodeId(2), 5) });
+    let actions = one.ask(1, begin_at(2, 6, "evil"));
+    assert!(calls(&actions).iter().all(|(_, host)| host != "evil"), "{actions:?}");
+}
