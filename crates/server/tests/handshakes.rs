@@ -48,6 +48,56 @@ pub fn hello() -> Vec<u8> {
     bytes
 }
 
+/// A ClientHello that announces early data, and has no key. The server asks for another one, and skips records until that comes.
+fn hello_with_early_data() -> Vec<u8> {
+    let sized = |bytes: &[u8]| [&(bytes.len() as u16).to_be_bytes()[..], bytes].concat();
+    let extension = |kind: u8, body: &[u8]| [&[0, kind][..], &sized(body)].concat();
+    let (versions, groups, signatures, key_shares, early_data) = (43, 10, 13, 51, 42);
+    let extensions = [
+        extension(versions, &[2, 3, 4]),
+        extension(groups, &sized(&[0, 29])),
+        extension(signatures, &sized(&[4, 3, 5, 3, 8, 4, 8, 7])),
+        extension(key_shares, &sized(&[])),
+        extension(early_data, &[]),
+    ];
+    let body =
+        [&[3, 3][..], &[7; 32], &[0], &sized(&[19, 1]), &[1, 0], &sized(&extensions.concat())];
+    [&[22, 3, 1][..], &sized(&[&[1, 0][..], &sized(&body.concat())].concat())].concat()
+}
+
+/// Each byte of a handshake is handled in a turn for logins, and nobody else gets that turn meanwhile.
+#[test]
+fn handshake_of_empty_records_ends() {
+    let context = TestEdge::start_guarded(limits(), security());
+    let mut stream = TcpStream::connect(context.listen("SECURED")).expect("the port accepts");
+    stream.write_all(&hello_with_early_data()).expect("sent");
+    let mut kind = [0];
+    stream.read_exact(&mut kind).expect("a response");
+    assert_eq!(kind, [22], "the handshake goes on");
+    let empty_records = [23, 3, 3, 0, 0].repeat(2000);
+    let sent = (0..1000).take_while(|_| stream.write_all(&empty_records).is_ok()).count();
+    assert!(sent < 1000, "the server has taken 10 MB");
+}
+
+#[test]
+fn requests_after_the_handshake_have_no_such_limit() {
+    let context = TestEdge::start_guarded(limits(), security());
+    let mut stream = TcpStream::connect(context.listen("SECURED")).expect("the port accepts");
+    let config = context.security().outgoing.tls.as_ref().expect("it has TLS").current();
+    let name = ServerName::try_from("localhost").expect("a name");
+    let mut client = ClientConnection::new(config, name).expect("a client");
+    let mut tls = Stream::new(&mut client, &mut stream);
+    let client_id = "a".repeat(30_000);
+    let frame = encode_request(&api_versions(), 3, 1, Some(client_id.as_str().into()))
+        .expect("it is valid");
+    for _ in 0..10 {
+        tls.write_all(&[&(frame.len() as u32).to_be_bytes()[..], &frame].concat()).expect("sent");
+        let mut size = [0; 4];
+        tls.read_exact(&mut size).expect("a response");
+        tls.read_exact(&mut vec![0; u32::from_be_bytes(size) as usize]).expect("a response");
+    }
+}
+
 /// The time that only one in a hundred exceeds. The machine may be busy with something else for a moment. A server that is
 /// blocked is slow each time.
 fn nearly_slowest(mut times: Vec<Duration>) -> Duration {

@@ -200,3 +200,20 @@ fn short_responses_that_are_not_read_have_the_same_limit() {
     assert_eq!(other.receive(ApiKey::DescribeConfigs, 4).0, 1, "another address has its part");
     context.wait_until("those who do not read are cut off", || context.ended("unread") > 0);
 }
+
+/// A broker gives up after its timeout, and fetches again. The disk would have to serve all the old fetches first.
+#[test]
+fn fetches_whose_clients_are_gone_do_not_wait_for_the_disk() {
+    let context = TestEdge::start(limits());
+    context.fill_fetches();
+    let _hung = context.hold_disk();
+    let mut clients = Vec::from_iter((0..20).map(|_| context.client()));
+    clients.iter_mut().for_each(|it| send(it, &fetch(11), 1));
+    context.wait_until("the core has decided all", || context.principals().len() == 20);
+    // The core thread responds in order.
+    let mut last = context.client();
+    last.send(&quorate_testkit::requests::api_versions(), 3, 1);
+    last.receive(ApiKey::ApiVersions, 3);
+    drop((clients, last));
+    context.wait_until("their connections have ended", || context.open_connections() == 0);
+}

@@ -6,6 +6,7 @@ use crate::net::accept::BoundListener;
 use crate::net::crowd::{Crowd, Place};
 use crate::net::logins::{Logins, first_message};
 use crate::net::memory::{Holder, Trust};
+use crate::net::rounds::QueuedSocket;
 use http_body_util::Full;
 use hyper::body::{Body, Incoming};
 use hyper::header::{self, HeaderValue};
@@ -129,7 +130,7 @@ async fn shake_hands(
     logins: &Logins,
     (who, place): (Holder, &Place),
     due: Instant,
-) -> io::Result<TlsStream<Yielding<TcpStream>>> {
+) -> io::Result<TlsStream<Yielding<QueuedSocket>>> {
     let crowded = || io::Error::other("too many others wait for a handshake");
     let handshake = async {
         first_message(&stream, true).await.map_err(|error| io::Error::other(error.to_string()))?;
@@ -137,10 +138,13 @@ async fn shake_hands(
         place.is_served(true);
         let login = logins.begin(who, due).await.ok_or_else(crowded)?;
         // Another thread reads changed stores. A health check waits neither for a disk nor for a free thread.
-        let accepting = TlsAcceptor::from(tls.held()).accept(Yielding(stream));
+        let accepting = TlsAcceptor::from(tls.held()).accept(Yielding(QueuedSocket::new(stream)));
         logins.handshake(who, &login, accepting).await.ok_or_else(crowded)?.0
     };
-    timeout_at(due, handshake).await?
+    let mut stream = timeout_at(due, handshake).await??;
+    let (Yielding(socket), _) = stream.get_mut();
+    socket.end_handshake();
+    Ok(stream)
 }
 
 async fn converse(

@@ -1,6 +1,7 @@
 //! One client connection. It handles one request at a time, responds in order, and closes at the first malformed
 //! byte.
 
+mod budgets;
 mod ended;
 mod handshake;
 mod parsed;
@@ -15,12 +16,12 @@ use super::envelope;
 use super::frame::{FrameError, FrameMemory, FrameReader, write_frame_in_time};
 use super::host_names;
 use super::logins::{LOGIN_TIMEOUT, Login};
-use super::memory::Holder;
 use super::responses::Share;
 use super::rounds::{Queue, take_turn};
 use crate::audit::PendingEntry;
 use crate::driver::queue::Reply;
 use crate::telemetry::since_start;
+use budgets::account;
 use bytes::Bytes;
 use handshake::{Begun, Stream, begin};
 use parsed::{ParsedFrame, parse};
@@ -79,12 +80,12 @@ async fn handle_connection(
     let Begun { stream, authentication, login } = begun;
     let limit = context.limits.request_max_bytes;
     let limit = authentication.frame_limit().map_or(limit, |it| it.min(limit));
-    let holder = holder(&context, from, authentication.principal());
+    let account = account(&context, from, authentication.principal());
     let mut connection = Connection {
         reader: FrameReader::new(limit).bounded(
             context.arriving.clone(),
             context.limits.request_arrival_max,
-            holder,
+            account,
         ),
         first_by: Some(Instant::now() + LOGIN_TIMEOUT),
         context,
@@ -109,17 +110,6 @@ async fn handle_connection(
         brokers.on_disconnect(company);
     }
     ended
-}
-
-/// Returns a function that says whose memory budget this connection uses. It is evaluated each time, because the
-/// addresses of the cluster's nodes may change.
-fn holder(
-    context: &Arc<ConnectionContext>,
-    from: SocketAddr,
-    principal: Option<&Principal>,
-) -> impl Fn() -> Holder + Send + Sync + use<> {
-    let (members, principal) = (context.members.clone(), principal.cloned());
-    move || members.holder(from.ip().to_canonical(), principal.as_ref())
 }
 
 struct Connection {
@@ -258,18 +248,6 @@ impl Connection {
         Ok(())
     }
 
-    /// Counts the bytes of a response until the client has read them.
-    fn count_response(&mut self, size: usize) -> Result<(), CloseReason> {
-        let has_room = match &mut self.share {
-            Some(share) => share.fit(size),
-            None => {
-                self.share = self.context.responses.take_now(self.holder().into(), size);
-                self.share.is_some()
-            }
-        };
-        if has_room { Ok(()) } else { Err(CloseReason::ResponseMemory(size)) }
-    }
-
     /// The connections of one principal count together, whatever addresses they come from. The cluster's own nodes
     /// often share a principal, so only their addresses count.
     fn count_for_principal(&self) {
@@ -314,13 +292,14 @@ impl Connection {
         request: &SaslAuthenticateRequest,
     ) -> Result<(SaslAuthenticateResponse, Option<AuthFailure>), CloseReason> {
         let now = self.context.clock.time();
-        let who = self.holder();
+        let address = self.from.ip().to_canonical();
+        let who = self.context.members.holder(address, self.authentication.principal());
         let authenticate = || self.authentication.authenticate(request, now);
         let taken = self.context.logins.compute(who, authenticate).await;
         let taken = taken.ok_or(CloseReason::Crowded)?;
         if let Some(principal) = self.authentication.principal() {
             self.reader.set_limit(self.context.limits.request_max_bytes);
-            self.reader.set_holder(holder(&self.context, self.from, Some(principal)));
+            self.reader.set_account(account(&self.context, self.from, Some(principal)));
             self.count_for_principal();
         }
         Ok((taken.response, taken.refused))
@@ -358,31 +337,6 @@ impl Connection {
     fn queue(&self, client_id: Option<&str>) -> Option<Queue> {
         let (from, principal) = (self.from.ip().to_canonical(), self.authentication.principal());
         self.context.rounds.queue(&self.context.members, from, principal, client_id)
-    }
-
-    /// Whose memory budget this connection uses now.
-    fn holder(&self) -> Holder {
-        holder(&self.context, self.from, self.authentication.principal())()
-    }
-
-    /// Returns a function that says how much memory a frame of this size may use when it is parsed.
-    fn free_for_parsing(&self, frame_bytes: usize) -> impl Fn() -> usize + use<> {
-        let holder = holder(&self.context, self.from, self.authentication.principal());
-        let parsed = self.context.parsed.clone();
-        move || parsed.free_for_parsing(frame_bytes, &holder)
-    }
-
-    fn count_parsed(&mut self, bytes: usize) -> Result<(), FrameError> {
-        let bytes = bytes + self.uncounted;
-        let memory = self.context.parsed.count_parsed(bytes, || self.holder())?;
-        self.uncounted = if memory.is_some() { 0 } else { bytes };
-        self.parsed.extend(memory);
-        Ok(())
-    }
-
-    /// The memory that the core thread keeps with a request.
-    fn memory(&self) -> Vec<FrameMemory> {
-        self.reader.memory().into_iter().chain(self.parsed.iter().cloned()).collect()
     }
 
     /// Returns a function that says which client takes turns with others in the queue.
@@ -485,8 +439,12 @@ impl Connection {
                 reply
             }
         };
-        let completed = self.context.responses.complete(&self.context.source, reader, reply).await;
-        let (response, share) = completed?;
+        let (response, share) = tokio::select! {
+            biased;
+            completed = shared.responses.complete(&shared.source, reader, reply) => completed?,
+            // Otherwise the retries of a client would pile up in the queue for a slow disk.
+            error = self.reader.watch_for_close(&mut self.stream) => return Err(error.into()),
+        };
         // Counted before encoding, because many clients may request large responses at the same time.
         let size = listed_bytes(&response);
         let share = share.or_else(|| self.context.responses.take_now(reader, size));

@@ -1,6 +1,6 @@
 //! Length-prefixed frames. Reading allocates memory only as bytes arrive; each frame is written in one call.
 
-use super::memory::{Holder, Ledger};
+use super::memory::{Account, Ledger};
 use bytes::{Buf, Bytes, BytesMut};
 use std::collections::VecDeque;
 use std::io::IoSlice;
@@ -39,9 +39,9 @@ pub enum FrameError {
         size: i32,
         limit: usize,
     },
-    /// Other large frames of the same address, or of all unauthenticated clients, use all memory for such frames.
+    /// Other large frames of the same address or user, or of all unauthenticated clients, use all memory for such frames.
     #[error(
-        "no memory is left for large requests of this address, or of clients that are not authenticated \
+        "no memory is left for large requests of this address or user, or of clients that are not authenticated \
          (queued.max.request.bytes)"
     )]
     Memory,
@@ -73,13 +73,13 @@ impl Budget {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// How much memory a frame of this size may use when it is parsed. Calls `holder` only for large frames.
-    pub fn free_for_parsing(&self, frame_bytes: usize, holder: impl FnOnce() -> Holder) -> usize {
+    /// How much memory a frame of this size may use when it is parsed. Calls `account` only for large frames.
+    pub fn free_for_parsing(&self, frame_bytes: usize, account: impl FnOnce() -> Account) -> usize {
         if frame_bytes * EXPANSION <= PARSED_UNCOUNTED {
             return PARSED_UNCOUNTED;
         }
-        let holder = holder();
-        self.lock().free(holder.into()).max(PARSED_UNCOUNTED)
+        let account = account();
+        self.lock().free(account).max(PARSED_UNCOUNTED)
     }
 
     /// Counts the memory of a parsed request. Requests are parsed at the same time, so memory that was free before may
@@ -87,18 +87,18 @@ impl Budget {
     pub fn count_parsed(
         &self,
         bytes: usize,
-        holder: impl FnOnce() -> Holder,
+        account: impl FnOnce() -> Account,
     ) -> Result<Option<FrameMemory>, FrameError> {
         let is_counted = bytes > PARSED_UNCOUNTED;
-        is_counted.then(|| FrameMemory::take(self, holder(), bytes)).transpose()
+        is_counted.then(|| FrameMemory::take(self, account(), bytes)).transpose()
     }
 
-    fn take(&self, holder: Holder, bytes: usize) -> Result<usize, FrameError> {
+    fn take(&self, account: Account, bytes: usize) -> Result<usize, FrameError> {
         let mut ledger = self.lock();
-        if ledger.free(holder.into()) < bytes {
+        if ledger.free(account) < bytes {
             return Err(FrameError::Memory);
         }
-        ledger.add(holder.into(), bytes);
+        ledger.add(account, bytes);
         Ok(bytes)
     }
 }
@@ -111,26 +111,26 @@ pub struct FrameMemory(Arc<Mutex<Taken>>);
 #[derive(Debug)]
 struct Taken {
     budget: Budget,
-    holder: Holder,
+    account: Account,
     bytes: usize,
 }
 
 impl FrameMemory {
-    fn take(budget: &Budget, holder: Holder, bytes: usize) -> Result<FrameMemory, FrameError> {
-        let bytes = budget.take(holder, bytes)?;
-        Ok(FrameMemory(Arc::new(Mutex::new(Taken { budget: budget.clone(), holder, bytes }))))
+    fn take(budget: &Budget, account: Account, bytes: usize) -> Result<FrameMemory, FrameError> {
+        let bytes = budget.take(account, bytes)?;
+        Ok(FrameMemory(Arc::new(Mutex::new(Taken { budget: budget.clone(), account, bytes }))))
     }
 
     fn grow(&self, more: usize) -> Result<(), FrameError> {
         let mut taken = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        taken.bytes += taken.budget.take(taken.holder, more)?;
+        taken.bytes += taken.budget.take(taken.account, more)?;
         Ok(())
     }
 }
 
 impl Drop for Taken {
     fn drop(&mut self) {
-        self.budget.lock().give_back(self.holder.into(), self.bytes);
+        self.budget.lock().give_back(self.account, self.bytes);
     }
 }
 
@@ -138,7 +138,7 @@ impl Drop for Taken {
 struct Bounds {
     budget: Budget,
     /// Returns whose part of the budget a frame uses.
-    holder: Box<dyn Fn() -> Holder + Send + Sync>,
+    account: Box<dyn Fn() -> Account + Send + Sync>,
     /// How long a frame may take to arrive, plus time for its size.
     patience: Duration,
 }
@@ -160,22 +160,22 @@ impl FrameReader {
         FrameReader { buffer: BytesMut::new(), limit, bounds: None, taken: None, of_frame: None }
     }
 
-    /// For connections from outside: large frames share a budget, and each frame must arrive in time. `holder` is
+    /// For connections from outside: large frames share a budget, and each frame must arrive in time. `account` is
     /// called only for large frames.
     pub fn bounded(
         self,
         budget: Budget,
         patience: Duration,
-        holder: impl Fn() -> Holder + Send + Sync + 'static,
+        account: impl Fn() -> Account + Send + Sync + 'static,
     ) -> FrameReader {
-        let bounds = Some(Bounds { budget, holder: Box::new(holder), patience });
+        let bounds = Some(Bounds { budget, account: Box::new(account), patience });
         FrameReader { bounds, ..self }
     }
 
-    /// Uses another holder's part of the budget from now on.
-    pub fn set_holder(&mut self, holder: impl Fn() -> Holder + Send + Sync + 'static) {
+    /// Uses another account's part of the budget from now on.
+    pub fn set_account(&mut self, account: impl Fn() -> Account + Send + Sync + 'static) {
         if let Some(bounds) = &mut self.bounds {
-            bounds.holder = Box::new(holder);
+            bounds.account = Box::new(account);
         }
     }
 
@@ -278,8 +278,8 @@ impl FrameReader {
     fn count(&mut self, more: usize) -> Result<(), FrameError> {
         match (&self.taken, &self.bounds) {
             (Some(taken), _) => taken.grow(more)?,
-            (None, Some(Bounds { budget, holder, .. })) => {
-                self.taken = Some(FrameMemory::take(budget, holder(), more)?);
+            (None, Some(Bounds { budget, account, .. })) => {
+                self.taken = Some(FrameMemory::take(budget, account(), more)?);
             }
             (None, None) => {}
         }
@@ -384,7 +384,7 @@ impl Buf for Chunks {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::net::memory::Trust;
+    use crate::net::memory::{Level, Payer};
 
     fn run<T>(future: impl Future<Output = T>) -> T {
         tokio::runtime::Builder::new_current_thread()
@@ -446,8 +446,8 @@ mod tests {
 
     const HOUR: Duration = Duration::from_secs(3600);
 
-    fn stranger(last: u8) -> Holder {
-        Holder { trust: Trust::Stranger, address: [10, 0, 0, last].into() }
+    fn stranger(last: u8) -> Account {
+        Account { level: Level::Stranger, payer: Payer::Address([10, 0, 0, last].into()) }
     }
 
     #[test]
@@ -515,7 +515,7 @@ mod tests {
         run(async {
             let budget = Budget::new(4 << 20);
             let reader =
-                |holder| FrameReader::new(4 << 20).bounded(budget.clone(), HOUR, move || holder);
+                |account| FrameReader::new(4 << 20).bounded(budget.clone(), HOUR, move || account);
             let mut begun = (1i32 << 20).to_be_bytes().to_vec();
             begun.resize(600_000, 7);
             // Each client keeps the memory of what it sent, and the next one connects, until the budget is used up.
@@ -534,10 +534,10 @@ mod tests {
             assert!(refused > 40 && held.len() > 1, "{refused} refused");
             let mut wire = Vec::new();
             write_frame(&mut wire, vec![vec![7; 500_000].into()]).await.unwrap();
-            for trust in [Trust::Known, Trust::Quorum] {
-                let holder = Holder { trust, ..stranger(1) };
-                let frame = reader(holder).next(&mut &wire[..]).await;
-                assert_eq!(frame.expect("others have a part").len(), 500_000, "{trust:?}");
+            for level in [Level::Known, Level::Quorum] {
+                let account = Account { level, ..stranger(1) };
+                let frame = reader(account).next(&mut &wire[..]).await;
+                assert_eq!(frame.expect("others have a part").len(), 500_000, "{level:?}");
             }
         });
     }

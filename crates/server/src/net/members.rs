@@ -12,13 +12,12 @@ use crate::driver::meter::CoreView;
 use quorate_base::NodeId;
 use quorate_config::address::network;
 use quorate_controller::{
-    AuthorizerConfig, Operation, Principal, RequestContext, Resource, authorize,
+    AuthorizerConfig, Operation, Principal, RequestContext, Resource, authorize, cluster_operation,
 };
 use quorate_metadata::Broker;
 use quorate_protocol::ControllerRequest;
 use quorate_raft::ReplicaStatus;
 use std::collections::{BTreeMap, BTreeSet};
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -107,7 +106,7 @@ impl Members {
         is_at(&self.voters, address)
     }
 
-    /// Who the memory of a connection is counted for. `principal` is set after authentication.
+    /// Whose turns and places for logins a connection takes. `principal` is set after authentication.
     pub fn holder(&self, address: IpAddr, principal: Option<&Principal>) -> Holder {
         let principal = principal.filter(|it| **it != Principal::anonymous());
         // The cluster's nodes may share an IPv6 network, so each of their addresses counts as a client.
@@ -122,7 +121,17 @@ impl Members {
         }
     }
 
-    /// Who the memory of a response is counted for. Only fetches use the memory reserved for voters and brokers.
+    /// Who the memory of a request is counted for. A user has one account at all addresses, but the cluster's nodes share a user.
+    pub fn account(&self, address: IpAddr, principal: Option<&Principal>) -> Account {
+        let account = Account::from(self.holder(address, principal));
+        let user = principal.filter(|it| **it != Principal::anonymous());
+        match user.filter(|it| !self.may_replicate(it, address)) {
+            Some(user) => Account { level: Level::Known, payer: Payer::user(user) },
+            None => account,
+        }
+    }
+
+    /// Who the memory of a response is counted for. Only what nodes send on their own uses the memory reserved for them.
     pub fn reader(&self, request: &ControllerRequest, context: &RequestContext) -> Account {
         let (principal, address) = context.charged_to();
         let named = match request {
@@ -137,17 +146,15 @@ impl Members {
         if replica.is_some_and(|id| self.is_voter(id, context)) {
             return account;
         }
+        let is_report = context.envelope_sender.is_none()
+            && cluster_operation(request) == Some(Operation::ClusterAction);
         let acts_for_cluster = self.acts_for_cluster(principal, address);
         let is_node = || self.has(address) && self.may_replicate(principal, address);
-        if named.is_some() && (acts_for_cluster || is_node()) {
+        if (named.is_some() || is_report) && (acts_for_cluster || is_node()) {
             return Account { level: Level::Broker, ..account };
         }
-        let payer = match acts_for_cluster || *principal == Principal::anonymous() {
-            true => account.payer,
-            false => {
-                Payer::User(BuildHasherDefault::<DefaultHasher>::new().hash_one(&*principal.name))
-            }
-        };
+        let is_shared = acts_for_cluster || *principal == Principal::anonymous();
+        let payer = if is_shared { account.payer } else { Payer::user(principal) };
         Account { level: account.level.min(Level::Known), payer }
     }
 

@@ -3,7 +3,9 @@
 //! Clients with less trust cannot use all memory. Each level of trust leaves a part to the levels above it. One
 //! address or user never gets more than half of the limit of its level.
 
+use quorate_controller::Principal;
 use std::collections::HashMap;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::net::IpAddr;
 
 /// How much is known about a client. Higher levels can use more memory.
@@ -21,7 +23,7 @@ impl Trust {
     pub(super) const ALL: [Trust; 3] = [Trust::Stranger, Trust::Known, Trust::Quorum];
 }
 
-/// The client that memory is counted for.
+/// A client, by its address.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Holder {
     /// Its level of trust.
@@ -30,7 +32,7 @@ pub struct Holder {
     pub address: IpAddr,
 }
 
-/// How much of a budget a client can use. These are the levels of [`Trust`], and one for the fetches of brokers.
+/// How much of a budget a client can use. These are the levels of [`Trust`], and one for the responses to brokers.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Level {
     /// See [`Trust::Stranger`].
@@ -65,6 +67,13 @@ pub enum Payer {
     Address(IpAddr),
     /// The hash of a principal, at any address.
     User(u64),
+}
+
+impl Payer {
+    /// The payer for all addresses of this user.
+    pub fn user(principal: &Principal) -> Payer {
+        Payer::User(BuildHasherDefault::<DefaultHasher>::new().hash_one(&*principal.name))
+    }
 }
 
 /// One client's part of a budget.

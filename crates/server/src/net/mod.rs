@@ -26,7 +26,7 @@ mod read_turns;
 mod reads;
 pub mod resolver;
 pub mod responses;
-mod rounds;
+pub(crate) mod rounds;
 pub mod security;
 mod turns;
 pub mod voter_calls;

@@ -15,7 +15,7 @@ use std::io;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 /// The minimum size of a read, however little memory is left.
 const READ_MIN: usize = 64 * 1024;
@@ -60,16 +60,19 @@ struct State {
 }
 
 impl State {
-    /// Takes up to `wanted` bytes, but at least `least`. At each level, one large response is always
-    /// allowed, whatever its size.
+    /// Takes up to `wanted` bytes, but at least `least`.
     fn take(&mut self, reader: Account, wanted: usize, least: usize) -> Option<usize> {
-        let free = self.ledger.free(reader);
-        if free < least && least > SMALL_BYTES && self.large[reader.level as usize] > 0 {
+        if !self.has_room(reader, least) {
             return None;
         }
-        let bytes = wanted.min(free / PART_OF_FREE).max(least);
+        let bytes = wanted.min(self.ledger.free(reader) / PART_OF_FREE).max(least);
         self.add(reader, bytes);
         Some(bytes)
+    }
+
+    /// At each level, one large response is always allowed, whatever its size.
+    fn has_room(&self, reader: Account, bytes: usize) -> bool {
+        bytes <= self.ledger.free(reader).max(SMALL_BYTES) || self.large[reader.level as usize] == 0
     }
 
     /// Takes exactly `bytes`. If there is no room, records the refusal.
@@ -201,19 +204,31 @@ impl ResponseMemory {
         Some(Share { shared, reader, bytes })
     }
 
-    /// Waits for memory: up to `wanted` bytes, and at least `least`.
+    /// Takes up to `wanted` bytes, and at least `least`.
+    fn try_take(&self, reader: Account, wanted: usize, least: usize) -> Option<Share> {
+        let bytes = self.shared.lock().take(reader, wanted, least)?;
+        Some(Share { shared: self.shared.clone(), reader, bytes })
+    }
+
+    /// The same, but it waits for the memory.
     async fn take(&self, reader: Account, wanted: usize, least: usize) -> Share {
-        let shared = &self.shared;
-        let mut waiting = None;
         loop {
-            let mut freed = pin!(shared.freed.notified());
+            match self.try_take(reader, wanted, least) {
+                Some(share) => return share,
+                None => self.wait_for_room(reader, least).await,
+            }
+        }
+    }
+
+    async fn wait_for_room(&self, reader: Account, bytes: usize) {
+        let _waiting = Waiting::new(&self.shared);
+        loop {
+            let mut freed = pin!(self.shared.freed.notified());
             // From here on, no notification about released memory is missed.
             freed.as_mut().enable();
-            let taken = shared.lock().take(reader, wanted, least);
-            if let Some(bytes) = taken {
-                return Share { shared: shared.clone(), reader, bytes };
+            if self.shared.lock().has_room(reader, bytes) {
+                return;
             }
-            waiting.get_or_insert_with(|| Waiting::new(shared));
             freed.await;
         }
     }
@@ -252,7 +267,14 @@ impl ResponseMemory {
         };
         let mut least = wanted.min(READ_MIN);
         loop {
-            let share = self.take(reader, wanted.max(least), least).await;
+            // A read takes no memory while it waits for the disk, and no place while it waits for memory.
+            let place =
+                self.wait_for_disk(reader, &reply.fill).await.map_err(CloseReason::Write)?;
+            let Some(share) = self.try_take(reader, wanted.max(least), least) else {
+                drop(place);
+                self.wait_for_room(reader, least).await;
+                continue;
+            };
             let bytes = u32::try_from(share.bytes).unwrap_or(u32::MAX);
             let fill = match reply.fill {
                 DiskRead::Log { from, end, generation, .. } => {
@@ -263,8 +285,7 @@ impl ResponseMemory {
                 }
                 DiskRead::Nothing => DiskRead::Nothing,
             };
-            let (mut share, filled) = self
-                .read(source, share, reply.response.clone(), fill)
+            let (mut share, filled) = read(source, (share, place), reply.response.clone(), fill)
                 .await
                 .map_err(CloseReason::Write)?;
             let size = records(&filled).map_or(0, Bytes::len);
@@ -276,33 +297,39 @@ impl ResponseMemory {
         }
     }
 
-    /// A read cannot be canceled. Its memory and its permit are released when it ends, even if the client has
-    /// disconnected before.
-    async fn read(
-        &self,
-        source: &Arc<dyn LogSource>,
-        share: Share,
-        response: AnyResponse,
-        fill: DiskRead,
-    ) -> io::Result<(Share, AnyResponse)> {
-        let places = match share.reader.level {
-            Level::Quorum => &self.shared.voter_reads,
-            Level::Broker | Level::Known | Level::Stranger => &self.shared.other_reads,
+    async fn wait_for_disk(&self, reader: Account, fill: &DiskRead) -> io::Result<DiskPlace> {
+        let (places, turn) = match reader.level {
+            // A voter must not wait behind other readers.
+            Level::Quorum => (&self.shared.voter_reads, None),
+            Level::Broker | Level::Known | Level::Stranger => {
+                (&self.shared.other_reads, self.shared.turns.wait(fill).await)
+            }
         };
-        // A voter must not wait behind other readers.
-        let turn = match share.reader.level {
-            Level::Quorum => None,
-            Level::Broker | Level::Known | Level::Stranger => self.shared.turns.wait(&fill).await,
-        };
-        let place = places.clone().acquire_owned().await.map_err(io::Error::other)?;
-        let source = source.clone();
-        let work = tokio::task::spawn_blocking(move || {
-            let filled = quorate_node_io::read_into_response(&*source, response, fill);
-            drop((place, turn));
-            filled.map(|filled| (share, filled))
-        });
-        work.await.map_err(|error| io::Error::other(format!("a reading task died: {error}")))?
+        let thread = places.clone().acquire_owned().await.map_err(io::Error::other)?;
+        Ok(DiskPlace { _thread: thread, _turn: turn })
     }
+}
+
+/// The right to read from the disk.
+struct DiskPlace {
+    _thread: OwnedSemaphorePermit,
+    _turn: Option<OwnedSemaphorePermit>,
+}
+
+/// A read cannot be canceled. Its memory and its place are released when it ends, even if the client has disconnected before.
+async fn read(
+    source: &Arc<dyn LogSource>,
+    (share, place): (Share, DiskPlace),
+    response: AnyResponse,
+    fill: DiskRead,
+) -> io::Result<(Share, AnyResponse)> {
+    let source = source.clone();
+    let work = tokio::task::spawn_blocking(move || {
+        let filled = quorate_node_io::read_into_response(&*source, response, fill);
+        drop(place);
+        filled.map(|filled| (share, filled))
+    });
+    work.await.map_err(|error| io::Error::other(format!("a reading task died: {error}")))?
 }
 
 /// The part of the log or of a snapshot in a response. Raft has only one partition.
@@ -443,13 +470,15 @@ mod tests {
             written: None,
             explanation: None,
         };
-        // The third read of a place waits, and takes no thread.
+        // The third read of a place waits, and takes neither a thread nor memory.
+        let mut clients = Vec::new();
         for from in [0, 1, 1, 1, 1] {
-            let reading = memory.complete(&source, address(1), fetch(from));
-            assert!(
-                tokio::time::timeout(std::time::Duration::from_millis(20), reading).await.is_err()
-            );
+            let mut reading = Box::pin(memory.complete(&source, address(1), fetch(from)));
+            assert!(tokio::time::timeout(Duration::from_millis(20), &mut reading).await.is_err());
+            clients.push(reading);
         }
+        assert_eq!(memory.used(), 3 * MIB);
+        drop(clients);
         assert_eq!(memory.used(), 3 * MIB);
         drop(disk);
         while memory.used() > 0 {

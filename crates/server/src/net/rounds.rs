@@ -21,6 +21,8 @@ use tokio::sync::Semaphore;
 /// How many waiting connections continue in each round of the scheduler: of one level of trust, and of one client.
 const PER_ROUND: usize = 8;
 const OF_ONE_CLIENT: usize = 2;
+/// TLS skips any number of empty records after a ClientHello that announces early data. No real handshake is nearly this long.
+const HANDSHAKE_BYTES_MAX: usize = 128 * 1024;
 
 /// The queues of all connections.
 pub(super) struct Rounds {
@@ -88,18 +90,25 @@ pub(super) async fn take_turn(queue: &Option<Queue>) {
     }
 }
 
-/// A socket that takes a turn before each read.
-pub(super) struct QueuedSocket {
+/// A socket below TLS. It limits the bytes of the handshake, and can take a turn before each later read.
+pub(crate) struct QueuedSocket {
     socket: TcpStream,
+    /// How many more bytes the handshake may have; `None` after it.
+    handshake_room: Option<usize>,
     /// `None`: reads do not wait.
-    pub queue: Option<Queue>,
+    pub(super) queue: Option<Queue>,
     /// A task, because the caller may abandon a read. A future that nobody polls would keep its turn.
     turn: Option<tokio::task::JoinHandle<()>>,
 }
 
 impl QueuedSocket {
     pub fn new(socket: TcpStream) -> QueuedSocket {
-        QueuedSocket { socket, queue: None, turn: None }
+        QueuedSocket { socket, handshake_room: Some(HANDSHAKE_BYTES_MAX), queue: None, turn: None }
+    }
+
+    /// The handshake is complete, so its limit ends.
+    pub fn end_handshake(&mut self) {
+        self.handshake_room = None;
     }
 }
 
@@ -123,7 +132,15 @@ impl AsyncRead for QueuedSocket {
             let _ = ready!(Pin::new(turn).poll(cx));
             this.turn = None;
         }
-        Pin::new(&mut this.socket).poll_read(cx, buffer)
+        if this.handshake_room == Some(0) {
+            let why = format!("the handshake has more than {HANDSHAKE_BYTES_MAX} bytes");
+            return Poll::Ready(Err(io::Error::new(io::ErrorKind::InvalidData, why)));
+        }
+        let before = buffer.filled().len();
+        ready!(Pin::new(&mut this.socket).poll_read(cx, buffer))?;
+        let read = buffer.filled().len() - before;
+        this.handshake_room = this.handshake_room.map(|it| it.saturating_sub(read));
+        Poll::Ready(Ok(()))
     }
 }
 

@@ -68,6 +68,7 @@ struct Rote {
     principals: Mutex<Vec<String>>,
     fetch_bytes: AtomicUsize,
     busy: Mutex<()>,
+    disk: Mutex<()>,
     taken: AtomicU64,
 }
 
@@ -76,6 +77,7 @@ struct RoteSource(Arc<Rote>);
 
 impl LogSource for RoteSource {
     fn read_log(&self, _: Offset, _: Offset, max_bytes: u32) -> io::Result<Bytes> {
+        drop(self.0.disk.lock());
         match self.0.fetch_bytes.load(Ordering::SeqCst) {
             0 => Ok(Bytes::from_static(b"batches")),
             much => Ok(vec![1; much.min(max_bytes as usize)].into()),
@@ -242,6 +244,11 @@ impl TestEdge {
 
     pub fn fill_fetches(&self) {
         self.rote.fill_fetches.store(true, Ordering::SeqCst);
+    }
+
+    /// Reads of the log hang until the result is dropped.
+    pub fn hold_disk(&self) -> MutexGuard<'_, ()> {
+        self.rote.disk.lock().expect("no panic")
     }
 
     /// From now on, each fetch response contains this many bytes of a log or a snapshot.

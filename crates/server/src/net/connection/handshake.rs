@@ -73,7 +73,8 @@ pub(super) async fn begin(
         }
         () = login.expired() => (Err(io::ErrorKind::TimedOut.into()), None),
     };
-    let stream = accepted.map_err(|error| CloseReason::Tls { error, certificate })?;
+    let mut stream = accepted.map_err(|error| CloseReason::Tls { error, certificate })?;
+    stream.get_mut().0.end_handshake();
     let shown = stream.get_ref().1.peer_certificates().and_then(|all| all.first());
     let authentication = Authentication::begin(gate.clone(), shown.map(|it| it.as_ref()))
         .map_err(CloseReason::Authentication)?;

@@ -54,6 +54,29 @@ fn slow_user_leaves_memory_to_brokers_and_other_users() {
 }
 
 #[test]
+fn large_requests_of_a_user_count_together() {
+    let rules =
+        AuthorizerConfig { super_users: vec![Principal::user("node")], ..Default::default() };
+    let members = Members::fixed([(NodeId(2), [VOTER].into())].into()).secured(rules);
+    let accounts =
+        |user| [VOTER, ELSEWHERE].map(|at| members.account(at, Some(&Principal::user(user))));
+    let ([eve, eve_elsewhere], [node, other_node]) = (accounts("eve"), accounts("node"));
+    assert_eq!((eve, eve.level), (eve_elsewhere, Level::Known));
+    assert!(node != other_node && other_node.level == Level::Quorum);
+}
+
+/// A broker that cannot read the response to its report changes no ISR.
+#[test]
+fn response_to_a_report_uses_the_memory_of_brokers() {
+    let rules =
+        AuthorizerConfig { super_users: vec![Principal::user("node")], ..Default::default() };
+    let members = Members::fixed(Addresses::new()).secured(rules);
+    let report = quorate_protocol::messages::AlterPartitionRequest::default().into();
+    let level = |user| members.reader(&report, &from(ELSEWHERE, user)).level;
+    assert_eq!(["node", "eve"].map(level), [Level::Broker, Level::Known]);
+}
+
+#[test]
 fn broker_is_resolved_again_after_a_minute() {
     let mut image = quorate_metadata::Image::empty();
     image
