@@ -165,7 +165,8 @@ impl Raft {
             .map(|key| key.id)
             .collect();
         // `quorate recover` gives up most voters on purpose.
-        let was_recovered = told_recovery(described).is_some_and(|it| it > self.log.last_epoch());
+        let was_recovered =
+            told_recovery(described).is_some_and(|it| self.may_be_later_recovery(it));
         // Kafka's leaders name no former voters. For the others, one of two is not enough: an old copy from before the second knows that many.
         let names_former = described.unknown_tags.iter().any(|(tag, _)| tag == VOTER_DIRECTORIES);
         let needed = if names_former { known.majority() } else { known.len().div_ceil(2) };
