@@ -331,6 +331,8 @@ pub struct Operator {
     removes_votes_of: Option<NodeId>,
     late_network: Option<late_network::LateNetwork>,
     has_formatted_first_voters: bool,
+    /// Their empty disks have elected a later voter that lacks a committed record, and a voter with the record has said so.
+    has_lost_to_first_voters: bool,
     /// No voter has a log any more.
     pub has_removed_all_logs: bool,
 }
@@ -358,6 +360,7 @@ impl Operator {
             removes_votes_of: None,
             late_network: None,
             has_formatted_first_voters: false,
+            has_lost_to_first_voters: false,
             has_removed_all_logs: false,
         }
     }

@@ -42,6 +42,18 @@ fn assert_passes_with_mistakes(seed: u64) {
     assert!(outcome.failure.is_none(), "{}", outcome.failure.expect("some").report);
 }
 
+#[track_caller]
+fn assert_passes_with_first_voters_formatted(seed: u64) {
+    let options = Options::draw(seed).mistaken(None);
+    assert_eq!(
+        options.mistakes,
+        [Mistake::FormatsFirstVoters],
+        "this seed has another mistake now"
+    );
+    let outcome = run(&options, false);
+    assert!(outcome.failure.is_none(), "{}", outcome.failure.expect("some").report);
+}
+
 /// A sync that commits and changes the voters, two leaders with one id, a voter that died before it had saved the end of its recovery,
 /// a copied vote, a new voter that was far behind, and a later leader's list.
 #[test]
@@ -112,5 +124,24 @@ fn lost_vote_for_nobody_binds_no_voter() {
 /// The fifth voter does not know that its addition is committed, and meets the second quorum of the first two.
 #[test]
 fn newest_voter_takes_no_snapshot_of_a_second_quorum() {
-    assert_passes_with_mistakes(1_112_554);
+    assert_passes_with_first_voters_formatted(1_112_554);
+}
+
+/// Two empty disks elect a leader that lacks a record, and the fifth voter never learns of its addition.
+#[test]
+fn later_voters_say_when_they_cannot_go_on() {
+    for seed in [1_313_629, 1_323_511, 1_335_953, 1_348_874] {
+        assert_passes_with_first_voters_formatted(seed);
+    }
+}
+
+#[test]
+fn static_voter_with_one_uncommitted_record_counts_as_empty() {
+    assert_passes_with_mistakes(1_338_573);
+}
+
+/// A voter is formatted as a quorum of its own, with its old directory id. It crashes before its first mark, and so guesses a recovery.
+#[test]
+fn guessed_recovery_in_a_low_epoch_replaces_no_log() {
+    assert_passes_with_mistakes(1_347_649);
 }

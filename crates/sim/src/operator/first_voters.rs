@@ -2,6 +2,7 @@
 
 use super::disks::OFF;
 use crate::nemesis::add_voter;
+use crate::run::SETTLE;
 use crate::world::{World, voter};
 use quorate_base::NodeId;
 use quorate_storage::InitialVoters;
@@ -82,6 +83,25 @@ impl World {
         );
     }
 
+    /// A node has logged this.
+    pub fn note_refusal_of_later_voter(&mut self, id: NodeId, message: &str) {
+        let is_refused = |leader| message.starts_with(&format!("Fetch request to node {leader} "));
+        self.operator.has_lost_to_first_voters |= self.operator.has_formatted_first_voters
+            && !self.formats_without_faults()
+            && LATER.contains(&id)
+            && message.contains("its log may be the last copy")
+            && LATER.into_iter().any(is_refused);
+    }
+
+    /// With two disks lost, the quorum needs all later voters. One may not know that it is a voter, or may keep the last copy of a
+    /// record from its leader. Both have to say so.
+    fn needs_recovery(&self) -> bool {
+        let is_unaware =
+            |id| self.hosts[&id].process.as_ref().is_some_and(|it| !it.node.raft().is_voter());
+        self.operator.has_lost_to_first_voters
+            || self.told_to_recover && LATER.into_iter().any(is_unaware)
+    }
+
     /// Checks that a second quorum falls silent, and that the real one then keeps its leader.
     pub(super) fn work_next_to_first_voters(&mut self) {
         if !self.operator.has_formatted_first_voters {
@@ -95,6 +115,7 @@ impl World {
             self.lose_first_disks();
         }
         let (mut calm_since, mut last) = (self.now, None);
+        let late = self.now + (SETTLE - OFF);
         self.wait_until("only the grown quorum leads, in one epoch", |world| {
             let rafts =
                 world.hosts.values().filter_map(|it| Some(it.process.as_ref()?.node.raft()));
@@ -104,7 +125,7 @@ impl World {
             if epoch.is_none() || epoch != std::mem::replace(&mut last, epoch) {
                 calm_since = world.now;
             }
-            world.now.since(calm_since) >= OFF * 4
+            world.now.since(calm_since) >= OFF * 4 || world.now >= late && world.needs_recovery()
         });
     }
 }

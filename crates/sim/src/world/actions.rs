@@ -110,6 +110,7 @@ impl World {
                 // A voter that has refused a recovery stays out. On a slow clock, it repeats that only after the run.
                 let lasts = self.healed || message.contains("A recovery was a mistake");
                 self.told_to_recover |= lasts && message.contains("`quorate recover`");
+                self.note_refusal_of_later_voter(id, &message);
                 let is_misled_observer = id.0 > self.options.voter_count
                     && self.options.mistakes.contains(&crate::Mistake::MeetsOtherQuorum)
                     && message.contains("copies nothing from it");

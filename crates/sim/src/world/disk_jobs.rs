@@ -281,7 +281,11 @@ impl World {
             mark.voters.iter().any(|it| it.directory_id.is_some_and(|it| there.contains(&it)))
         });
         let is_observer = process.node.status().role == "observer";
-        let may_give_up = is_observer && (is_static || !knows_committed || returns);
+        // A static voter with only the first record of its first leader knows as little as an empty one.
+        let has_one_record =
+            self.invariants.of(id).ends_before(id, OffsetAndEpoch { offset: 2, epoch: 0 });
+        let may_give_up = is_observer && (is_static || !knows_committed || returns)
+            || is_static && has_one_record && !knows_committed;
         let is_kept = self.keeps_replaced_log(id, snapshot);
         self.invariants.installed(id, source, snapshot, may_give_up, is_kept);
     }
