@@ -56,6 +56,8 @@ pub(crate) struct Charge {
 #[derive(Default)]
 pub(crate) struct Loads {
     total: Load,
+    /// The part without a client.
+    of_cluster: Load,
     /// No entry is empty.
     by_client: BTreeMap<Client, Load>,
 }
@@ -74,7 +76,10 @@ impl Loads {
 
     fn change(&mut self, charge: &Charge, with: fn(usize, usize) -> usize) {
         self.total = self.total.combine(charge.load, with);
-        let Some(client) = &charge.client else { return };
+        let Some(client) = &charge.client else {
+            self.of_cluster = self.of_cluster.combine(charge.load, with);
+            return;
+        };
         match self.of(client).combine(charge.load, with) {
             own if own == Load::default() => self.by_client.remove(client),
             own => self.by_client.insert(client.clone(), own),
@@ -83,6 +88,11 @@ impl Loads {
 
     pub(crate) fn total(&self) -> Load {
         self.total
+    }
+
+    /// The records of brokers and of the controller itself.
+    pub(crate) fn records_of_cluster(&self) -> Load {
+        Load { replies: 0, reply_bytes: 0, ..self.of_cluster }
     }
 
     pub(crate) fn of(&self, client: &Client) -> Load {

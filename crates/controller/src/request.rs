@@ -46,6 +46,8 @@ pub enum Client {
     Principal(String),
     /// Whoever calls from this address, where principals do not tell clients apart.
     Address(IpAddr),
+    /// A client whose requests brokers forward.
+    Forwarded(Box<Client>),
 }
 
 impl Client {
@@ -58,9 +60,15 @@ impl Client {
     }
 
     /// The client to which a request is [charged](RequestContext::charged_to).
+    ///
+    /// A broker can forward requests in any name. So they count apart from those that the client sends itself.
     pub fn of(context: &RequestContext) -> Client {
         let (principal, address) = context.charged_to();
-        Client::new(principal, address)
+        let client = Client::new(principal, address);
+        match &context.envelope_sender {
+            Some(sender) if sender.is_believed => Client::Forwarded(Box::new(client)),
+            _ => client,
+        }
     }
 }
 
@@ -69,6 +77,7 @@ impl std::fmt::Display for Client {
         match self {
             Client::Principal(name) => write!(f, "{name:.200}"),
             Client::Address(address) => write!(f, "{address}"),
+            Client::Forwarded(client) => write!(f, "{client} (through brokers)"),
         }
     }
 }

@@ -1,15 +1,19 @@
 //! While too much waits for a commit, the clients that cause it are refused first.
 
+use crate::large;
 use crate::world::{self, World};
 use quorate_base::{Incident, LogLevel, Prng};
 use quorate_controller::{
     AuthorizerConfig, ControllerConfig, Event, Principal, RequestContext, RequestId,
-    UNCOMMITTED_BYTES_MAX,
+    UNCOMMITTED_BYTES_MAX, UNCOMMITTED_RECORDS_MAX,
 };
-use quorate_protocol::messages::IncrementalAlterConfigsRequest;
+use quorate_protocol::messages::assign_replicas_to_dirs_request::{
+    DirectoryData, PartitionData, TopicData,
+};
 use quorate_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
+use quorate_protocol::messages::{AssignReplicasToDirsRequest, IncrementalAlterConfigsRequest};
 use std::time::Duration;
 
 /// A leader with an uncommitted record, so every accepted request waits.
@@ -97,4 +101,31 @@ fn heavy_clients_never_cause_the_refusal_of_a_light_one() {
         assert_eq!(leader.world.controller.uncommitted_bytes(), 0);
     }
     assert!(refused > 50, "only {refused} were refused");
+}
+
+#[test]
+fn reports_of_a_broker_leave_room_for_users() {
+    let image = large::image(1, true, &mut Prng::new(1));
+    let mut leader = Leader { world: large::world(&image, usize::MAX), token: 1_000 };
+    let topic_id = large::topic_id(0);
+    let broker_id = image.topics.partition(topic_id, 0).expect("it exists").replicas()[0].0;
+    // Each mention of the partition becomes a record, unless it is in that directory already.
+    let mut is_refused = |directory: usize| {
+        let partitions = vec![PartitionData::default(); 9_000];
+        let topics = vec![TopicData { topic_id, partitions, ..Default::default() }];
+        let id = large::directories(broker_id)[directory];
+        let directories = vec![DirectoryData { id, topics, ..Default::default() }];
+        let broker_epoch = broker_id.into();
+        let report = AssignReplicasToDirsRequest {
+            broker_id,
+            broker_epoch,
+            directories,
+            ..Default::default()
+        };
+        let token = leader.world.send(report.into());
+        leader.world.answers.contains_key(&token)
+    };
+    let most = 2 + UNCOMMITTED_RECORDS_MAX as usize / 9_000;
+    assert!((0..=most).filter(|it| is_refused(it % 2) && *it > 1).count() > 0);
+    assert!(leader.accepts("admin", 0));
 }

@@ -205,6 +205,7 @@ fn oversized_request_is_rejected_as_a_whole() {
 }
 
 #[test]
+#[expect(clippy::disallowed_types, reason = "this test measures time")]
 fn long_names_are_not_compared_for_each_operation() {
     let mut desk = Desk::at(30);
     let names = Vec::from_iter((0..200).map(|n| format!("{}{n:04}", "u".repeat(32_000))));

@@ -1,4 +1,5 @@
 //! Refuses the changes of users while too much waits for a commit. The clients that cause the load are refused first.
+//! Only the brokers' own load holds back their reports about partitions, which they repeat.
 
 use super::{Controller, Step};
 use crate::env::allowed;
@@ -20,7 +21,12 @@ impl Controller {
         context: &RequestContext,
         request: &ControllerRequest,
     ) -> bool {
-        let has_room = effect(request).is_of_broker() || !self.is_too_far_ahead(step, context);
+        let has_room = match request {
+            ControllerRequest::AlterPartition(_) | ControllerRequest::AssignReplicasToDirs(_) => {
+                self.timeline.loads().records_of_cluster().percent() < 100
+            }
+            _ => effect(request).is_of_broker() || !self.is_too_far_ahead(step, context),
+        };
         if !has_room {
             self.report_overload(step);
         }
@@ -61,6 +67,9 @@ impl Controller {
         let advice = match self.timeline.loads().heaviest() {
             Some((client, own)) if own.percent() >= HEAVY_PERCENT => {
                 format!("The largest part comes from {client}. Slow that client down, or check")
+            }
+            _ if self.timeline.loads().records_of_cluster().percent() >= 50 => {
+                "Most records come from the requests of brokers. Check their logs, and".to_owned()
             }
             _ => "No single client causes this. Check".to_owned(),
         };

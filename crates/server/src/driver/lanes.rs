@@ -203,7 +203,9 @@ mod tests {
     use quorate_base::Time;
     use quorate_controller::{Principal, RequestContext};
     use quorate_node::Event;
-    use quorate_protocol::messages::{BrokerHeartbeatRequest, DescribeConfigsRequest, VoteRequest};
+    use quorate_protocol::messages::{
+        AllocateProducerIdsRequest, BrokerHeartbeatRequest, DescribeConfigsRequest, VoteRequest,
+    };
     use quorate_protocol::{ApiKey, ControllerRequest};
     use std::sync::Arc;
     use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -257,7 +259,9 @@ mod tests {
 
     #[test]
     fn forged_envelope_waits_in_the_queue_of_its_sender() {
-        for (is_believed, expected) in [(true, "User:admin"), (false, "User:sender")] {
+        for (is_believed, expected) in
+            [(true, "User:admin (through brokers)"), (false, "User:sender")]
+        {
             let (principal, address) = (Principal::user("sender"), [10, 0, 0, 1].into());
             let sender = quorate_controller::EnvelopeSender {
                 principal,
@@ -270,8 +274,22 @@ mod tests {
                 envelope_sender: Some(sender),
                 ..RequestContext::internal(1)
             };
-            assert_eq!(super::Client::of(&context), super::Client::Principal(expected.into()));
+            assert_eq!(super::Client::of(&context).to_string(), expected);
         }
+    }
+
+    #[tokio::test]
+    async fn one_address_does_not_fill_the_lane_of_reports() {
+        let (queue, inbox) = core_queue();
+        let report = || ControllerRequest::from(AllocateProducerIdsRequest::default());
+        all_ask(&queue, "flood", report(), 3000).await;
+        let (principal, client_address) = (Principal::user("other"), [10, 0, 0, 1].into());
+        let context = RequestContext { principal, client_address, ..RequestContext::internal(1) };
+        let entering = queue.request(context, report(), Lane::Reports, Vec::new());
+        let entered = tokio::time::timeout(std::time::Duration::ZERO, entering).await;
+        assert!(entered.is_ok(), "it waits behind the flood");
+        let two = [(); 2].map(|()| next(&inbox).expect("some wait").0);
+        assert_eq!(two, ["User:flood", "User:other"]);
     }
 
     #[tokio::test]

@@ -24,6 +24,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 const QUEUED_REQUESTS_MAX: usize = 1024;
 /// Maximum number of waiting requests per client, in the clients' lane.
 pub(super) const OF_ONE_CLIENT_MAX: usize = 8;
+/// Maximum number of waiting reports per address. Several brokers may have the same one.
+const REPORTS_OF_ONE_ADDRESS_MAX: usize = 64;
 
 /// An input of the core thread.
 pub enum Input {
@@ -126,6 +128,7 @@ pub struct CoreInbox {
 struct Permits {
     lanes: [Arc<Semaphore>; Lane::ALL.len()],
     shares: Arc<Shares>,
+    report_shares: Arc<Shares>,
 }
 
 impl Permits {
@@ -138,7 +141,9 @@ impl Permits {
             // A client with too many requests first waits for its own permit. Meanwhile it takes no place from
             // others.
             Lane::Clients => self.shares.take(Client::of(context)).await,
-            _ => None,
+            Lane::Reports => self.report_shares.take(Client::Address(context.client_address)).await,
+            // These are fast. And the core must see all waiting heartbeats before it fences a broker.
+            Lane::Voters | Lane::Raft | Lane::Heartbeats => None,
         };
         let places = self.lanes[lane as usize].clone();
         let of_lane = places.acquire_owned().await.map_err(|_| CoreThreadStopped)?;
@@ -173,7 +178,8 @@ pub fn core_queue() -> (CoreQueue, CoreInbox) {
     let (sender, receiver) = channel();
     let lanes = Lane::ALL.map(|_| Arc::new(Semaphore::new(QUEUED_REQUESTS_MAX)));
     let shares = Arc::new(Shares::new(OF_ONE_CLIENT_MAX));
-    let permits = Permits { lanes, shares };
+    let report_shares = Arc::new(Shares::new(REPORTS_OF_ONE_ADDRESS_MAX));
+    let permits = Permits { lanes, shares, report_shares };
     let next_token = Arc::new(AtomicU64::new(1));
     let queue = CoreQueue { inputs: sender, permits, next_token };
     (queue, CoreInbox { inputs: receiver, lanes: RefCell::default() })
