@@ -21,6 +21,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, watch};
+use tokio::task::JoinSet;
 
 /// Maximum wait for a listener. The kernel of a running host accepts at once, even if the process is busy.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -61,6 +62,9 @@ pub struct WatchedBroker {
     closed: Arc<OnceLock<watch::Sender<Time>>>,
 }
 
+/// The newest registration of a broker, and the searches for its listeners. They end with it.
+type Newest = (WatchedBroker, JoinSet<()>);
+
 /// Checks the listeners of brokers, and reports ended ones to the core thread.
 #[derive(Clone)]
 pub struct BrokerWatch {
@@ -71,7 +75,7 @@ pub struct BrokerWatch {
     published: watch::Receiver<PublishedImage>,
     names: Resolver,
     /// The newest registration of each broker, whatever connection it uses.
-    known: Arc<Mutex<HashMap<NodeId, WatchedBroker>>>,
+    known: Arc<Mutex<HashMap<NodeId, Newest>>>,
     /// Permits for connections to brokers, separate for those that were never reached and those that were. So
     /// unreachable hosts do not delay the detection of a failed broker.
     finding: Arc<Semaphore>,
@@ -110,23 +114,19 @@ impl BrokerWatch {
     /// An unfenced broker has sent a heartbeat. If none of its listeners is known to accept connections, checks them.
     pub fn on_heartbeat(&self, broker: NodeId, epoch: i64) -> WatchedBroker {
         let mut all = self.known.lock().unwrap_or_else(PoisonError::into_inner);
-        let known = all.get(&broker).filter(|it| it.epoch == epoch).cloned();
-        let mut known = known.unwrap_or_else(|| {
+        let known = all.remove(&broker).filter(|(it, _)| it.epoch == epoch);
+        let (mut known, mut searches) = known.unwrap_or_else(|| {
             // Brokers can be registered and removed any number of times, so removed ones are dropped here.
             let image = self.published.borrow().image.clone();
             all.retain(|id, _| image.cluster.broker(*id).is_some());
             let looks = Arc::new(Semaphore::new(LOOKS_AT_ONE_MAX));
             let (accepting, closed) = (Arc::default(), Arc::default());
-            WatchedBroker {
-                broker,
-                epoch,
-                accepting,
-                looks,
-                closed,
-                failed_looks: Arc::default(),
-                heartbeats: 0,
-            }
+            let (failed_looks, heartbeats) = (Arc::default(), 0);
+            let new =
+                WatchedBroker { broker, epoch, accepting, looks, closed, failed_looks, heartbeats };
+            (new, JoinSet::new())
         });
+        while searches.try_join_next().is_some() {}
         known.heartbeats += 1;
         let is_due = known.failed_looks.load(Relaxed) < FIRST_LOOKS
             || known.heartbeats.is_multiple_of(HEARTBEATS_PER_LATER_LOOK);
@@ -137,7 +137,7 @@ impl BrokerWatch {
             let (published, names) = (self.published.clone(), self.names.clone());
             let (known, places) = (known.clone(), self.finding.clone());
             let telemetry = self.telemetry.clone();
-            tokio::spawn(async move {
+            searches.spawn(async move {
                 let _look = look;
                 let mut accepting = Vec::new();
                 for listener in listeners(&published, broker, epoch) {
@@ -155,7 +155,7 @@ impl BrokerWatch {
                 }
             });
         }
-        all.insert(broker, known.clone());
+        all.insert(broker, (known.clone(), searches));
         known
     }
 
@@ -304,6 +304,17 @@ mod tests {
             tokio::task::yield_now().await;
         }
         assert!((1..=LOOKS_AT_ONE_MAX).contains(&asked.load(Relaxed)));
+    }
+
+    #[tokio::test]
+    async fn searches_end_with_their_registration() {
+        let (_image, published) = watch::channel(registered(NodeId(7), 40, 9092));
+        let watch = observing(core_queue().0, Clock::start(), published);
+        let watch = BrokerWatch { finding: Arc::new(Semaphore::new(0)), ..watch };
+        let old = watch.on_heartbeat(NodeId(7), 40);
+        watch.on_heartbeat(NodeId(7), 41);
+        let ended = old.looks.acquire_many(LOOKS_AT_ONE_MAX as u32);
+        assert!(tokio::time::timeout(Duration::from_secs(20), ended).await.is_ok());
     }
 
     #[tokio::test]

@@ -5,7 +5,7 @@ mod owners;
 pub use owners::Owner;
 use owners::Owners;
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -226,13 +226,20 @@ impl Crowd {
     /// `network`. Returns false if none has more than twice as many as `network` would have. Selects the connection
     /// that has been idle longest, but it may also be busy.
     ///
-    /// `nodes` are the addresses of voters and brokers. They lose nothing while others have at least half of all connections.
-    pub fn make_room_for(&self, network: IpAddr, nodes: &BTreeSet<IpAddr>) -> bool {
+    /// `is_node` accepts the addresses of voters and brokers. They lose nothing while others have at least half of all connections.
+    pub fn make_room_for(&self, network: IpAddr, is_node: impl Fn(IpAddr) -> bool) -> bool {
         let mut members = self.lock();
         let count = |it: &IpAddr| members.owners.count(&Owner::Network(*it));
-        let spares_nodes = 2 * nodes.iter().map(count).sum::<usize>() <= members.by_id.len();
         let fair = 2 * (count(&network) + 1);
-        members.close_of_largest(fair, |_| true, |it| spares_nodes && nodes.contains(&it))
+        // This is the usual case in a flood, and must be cheap.
+        if members.owners.by_size().next().is_none_or(|(_, all)| all.len() <= fair) {
+            return false;
+        }
+        let of_nodes = members.owners.by_size().filter_map(|(owner, all)| {
+            matches!(owner, Owner::Network(it) if is_node(*it)).then_some(all.len())
+        });
+        let spares_nodes = 2 * of_nodes.sum::<usize>() <= members.by_id.len();
+        members.close_of_largest(fair, |_| true, |it| spares_nodes && is_node(it))
     }
 
     /// Closes a connection of the ordinary user who has most at this address. Behind a proxy or NAT, the new one may be that of a
@@ -257,7 +264,7 @@ mod tests {
                 tokio::spawn(std::future::pending::<()>()).abort_handle()
             });
         }
-        let make_room = || crowd.make_room_for(address(9), &[address(1)].into());
+        let make_room = || crowd.make_room_for(address(9), |it| it == address(1));
         assert_eq!([make_room(), make_room()], [true, false], "only address 2 gives one up");
         places.truncate(5);
         assert!(make_room(), "a client on a node's machine cannot take the whole port");

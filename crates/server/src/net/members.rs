@@ -4,6 +4,8 @@
 //! A listener without authentication cannot verify who sent a request, even if it claims to come from a voter. There
 //! only the address counts: the listeners of voters and registered brokers are known.
 
+use super::address_book::AddressBook;
+pub use super::address_book::Addresses;
 use super::memory::{Account, Holder, Level, Payer, Trust};
 use super::resolver::Resolver;
 use crate::driver::core::PublishedImage;
@@ -34,14 +36,11 @@ const LOOK_UPS_MAX: usize = 16;
 /// A controller calls the others with this and its node id as its client id.
 pub const CLIENT_ID_PREFIX: &str = "quorate-";
 
-/// The addresses of each node.
-pub type Addresses = BTreeMap<NodeId, BTreeSet<IpAddr>>;
-
 /// The addresses and permissions of the cluster's nodes.
 #[derive(Clone)]
 pub struct Members {
-    voters: watch::Receiver<Addresses>,
-    brokers: watch::Receiver<Addresses>,
+    voters: watch::Receiver<AddressBook>,
+    brokers: watch::Receiver<AddressBook>,
     /// The authorizer's settings and the ACLs; `None` without an authorizer.
     rights: Option<(AuthorizerConfig, watch::Receiver<PublishedImage>)>,
     /// The same settings with `allow.everyone.if.no.acl.found`.
@@ -51,8 +50,13 @@ pub struct Members {
 impl Members {
     /// A fixed set of voters, without DNS or brokers.
     pub fn fixed(voters: Addresses) -> Members {
-        let brokers = watch::channel(Addresses::new()).1;
-        Members { voters: watch::channel(voters).1, brokers, rights: None, authorizer: None }
+        let brokers = watch::channel(AddressBook::default()).1;
+        Members {
+            voters: watch::channel(AddressBook::new(voters)).1,
+            brokers,
+            rights: None,
+            authorizer: None,
+        }
     }
 
     /// With an authorizer, and no ACLs.
@@ -84,12 +88,6 @@ impl Members {
         Members { voters, brokers, rights, authorizer }
     }
 
-    /// The addresses of all voters and brokers.
-    pub fn addresses(&self) -> BTreeSet<IpAddr> {
-        let (voters, brokers) = (self.voters.borrow(), self.brokers.borrow());
-        voters.values().chain(brokers.values()).flatten().copied().collect()
-    }
-
     /// Whether a voter or broker has this address.
     pub fn has(&self, address: IpAddr) -> bool {
         self.has_voter(address) || is_at(&self.brokers, address)
@@ -97,8 +95,7 @@ impl Members {
 
     /// How many voters and brokers have this address.
     pub fn count_at(&self, address: IpAddr) -> usize {
-        let (voters, brokers) = (self.voters.borrow(), self.brokers.borrow());
-        voters.values().chain(brokers.values()).filter(|all| all.contains(&address)).count()
+        self.voters.borrow().count_at(address) + self.brokers.borrow().count_at(address)
     }
 
     /// Whether a voter has this address.
@@ -183,7 +180,7 @@ impl Members {
     fn is_voter(&self, id: NodeId, context: &RequestContext) -> bool {
         let (principal, address) = context.charged_to();
         self.authorizer.as_ref().is_none_or(|it| it.may_come_from_controller(context))
-            && self.voters.borrow().get(&id).is_some_and(|addresses| {
+            && self.voters.borrow().by_node().get(&id).is_some_and(|addresses| {
                 addresses.contains(&address) || self.acts_for_cluster(principal, address)
             })
     }
@@ -192,7 +189,7 @@ impl Members {
     pub fn claimed_voter(&self, client_id: &str) -> Option<NodeId> {
         let id =
             [CLIENT_ID_PREFIX, "raft-client-"].iter().find_map(|it| client_id.strip_prefix(it));
-        id?.parse().ok().filter(|id| self.voters.borrow().contains_key(id))
+        id?.parse().ok().filter(|id| self.voters.borrow().by_node().contains_key(id))
     }
 
     /// Notes whether the sender of an Envelope may forward requests.
@@ -233,8 +230,8 @@ impl Members {
     }
 }
 
-fn is_at(nodes: &watch::Receiver<Addresses>, address: IpAddr) -> bool {
-    nodes.borrow().values().any(|all| all.contains(&address))
+fn is_at(nodes: &watch::Receiver<AddressBook>, address: IpAddr) -> bool {
+    nodes.borrow().count_at(address) > 0
 }
 
 /// The host names of a node, and a number that changes when they must be resolved again.
@@ -270,8 +267,8 @@ fn look_up_always<T: Send + Sync + 'static>(
     names: Resolver,
     mut source: watch::Receiver<T>,
     hosts: impl Fn(&watch::Receiver<T>, i64) -> BTreeMap<NodeId, Hosts> + Send + 'static,
-) -> watch::Receiver<Addresses> {
-    let (found, seen) = watch::channel(Addresses::new());
+) -> watch::Receiver<AddressBook> {
+    let (found, seen) = watch::channel(AddressBook::default());
     tokio::spawn(async move {
         let mut done = BTreeMap::new();
         for round in 0.. {
@@ -279,7 +276,7 @@ fn look_up_always<T: Send + Sync + 'static>(
                 return;
             }
             look_up(&names, hosts(&source, round), &mut done, &found).await;
-            let knows_some = !found.borrow().is_empty();
+            let knows_some = !found.borrow().by_node().is_empty();
             if knows_some {
                 tokio::time::sleep(LOOK_UP_INTERVAL).await;
             } else if source.changed().await.is_err() {
@@ -295,14 +292,11 @@ async fn look_up(
     names: &Resolver,
     hosts: BTreeMap<NodeId, Hosts>,
     done: &mut BTreeMap<NodeId, Hosts>,
-    found: &watch::Sender<Addresses>,
+    found: &watch::Sender<AddressBook>,
 ) {
     done.retain(|node, _| hosts.contains_key(node));
-    found.send_modify(|all| {
-        all.retain(|node, _| hosts.contains_key(node));
-        // A voter counts as a voter even before its address is resolved.
-        hosts.keys().for_each(|node| _ = all.entry(*node).or_default());
-    });
+    // A voter counts as a voter even before its address is resolved.
+    found.send_modify(|all| all.set_nodes(&hosts.keys().copied().collect()));
     let mut wanted = hosts.into_iter().filter(|(node, hosts)| done.get(node) != Some(hosts));
     let mut running = JoinSet::new();
     let mut resolved = Vec::new();
@@ -322,7 +316,7 @@ async fn look_up(
             resolved.push((node, hosts));
         }
         if is_complete || !addresses.is_empty() {
-            found.send_modify(|all| _ = all.insert(node, addresses));
+            found.send_modify(|all| all.set(node, addresses));
         }
     }
     drop(wanted);

@@ -1,6 +1,7 @@
 //! Sockets: reads and writes frames. It rejects malformed requests, and leaves all other decisions to the core.
 
 pub mod accept;
+mod address_book;
 mod authentication;
 mod blocking;
 mod broker_watch;
@@ -224,8 +225,7 @@ impl ConnectionContext {
         let from_there = open.by_address.get(&address).copied().unwrap_or(0);
         if let Some(limit) = limits.refuse(open.total, from_there) {
             let of_one = limit == "max.connections.per.ip";
-            let members = self.members.addresses();
-            let is_stranger = |it| !members.contains(&it);
+            let is_stranger = |it| !self.members.has(it);
             // Unknown clients cannot lock out the cluster's own nodes, however many connections they open, or how
             // fast. But any client may run on a node's machine, so that priority ends with what the nodes there need.
             let has_made_room = (!of_one
@@ -233,7 +233,7 @@ impl ConnectionContext {
                 && from_there < connection_quotas::needed_for(self.members.count_at(address))
                 && self.crowd.make_room(is_stranger, Duration::ZERO, true))
                 || self.crowd.make_room(|it| !of_one || it == address, SILENT_MIN, false)
-                || (!of_one && self.crowd.make_room_for(network, &members))
+                || (!of_one && self.crowd.make_room_for(network, |it| self.members.has(it)))
                 || self.crowd.make_room_among_users(address);
             if !has_made_room {
                 return Err(limit);

@@ -158,7 +158,7 @@ async fn voter_that_was_never_called_is_reached_without_dns() {
         (round > 0).then(|| (NodeId(2), (round, ["two".to_owned()].into()))).into_iter().collect()
     });
     publish.send_replace(());
-    let resolved = found.wait_for(|it| it.values().any(|all| all.contains(&VOTER)));
+    let resolved = found.wait_for(|it| it.count_at(VOTER) > 0);
     assert!(tokio::time::timeout(LOOK_UP_INTERVAL / 2, resolved).await.is_ok());
     IS_DOWN.store(true, Relaxed);
     assert_eq!(names.addresses("two", 1).await.unwrap()[0].ip(), VOTER);
@@ -220,7 +220,7 @@ fn users_with_the_right_cluster_action_belong_to_the_quorum() {
 
 #[tokio::test]
 async fn addresses_stay_while_no_name_server_responds() {
-    let (found, seen) = watch::channel(Addresses::new());
+    let (found, seen) = watch::channel(AddressBook::default());
     let (mut done, is_silent) = (BTreeMap::new(), Arc::new(AtomicBool::new(false)));
     let silent = is_silent.clone();
     let names = Resolver::with(2, move |_| match silent.load(Relaxed) {
@@ -230,11 +230,11 @@ async fn addresses_stay_while_no_name_server_responds() {
     let hosts = |round| [(NodeId(2), (round, ["two".to_owned()].into()))].into();
     for round in 0..3 {
         look_up(&names, hosts(round), &mut done, &found).await;
-        assert_eq!(*seen.borrow(), [(NodeId(2), [VOTER].into())].into(), "round {round}");
+        assert_eq!(*seen.borrow().by_node(), [(NodeId(2), [VOTER].into())].into(), "round {round}");
         is_silent.store(true, Relaxed);
     }
     look_up(&names, BTreeMap::new(), &mut done, &found).await;
-    assert!(seen.borrow().is_empty());
+    assert!(seen.borrow().by_node().is_empty());
 }
 
 #[tokio::test]
@@ -243,9 +243,9 @@ async fn unknown_name_of_one_listener_hides_no_other() {
         "b" => Ok(vec![VOTER]),
         _ => Err(std::io::Error::other("Name or service not known")),
     });
-    let ((found, seen), mut done) = (watch::channel(Addresses::new()), BTreeMap::new());
+    let ((found, seen), mut done) = (watch::channel(AddressBook::default()), BTreeMap::new());
     let hosts = [(NodeId(2), (0, ["a", "b"].map(str::to_owned).into()))];
     look_up(&names, hosts.into(), &mut done, &found).await;
-    assert_eq!(seen.borrow()[&NodeId(2)], [VOTER].into());
+    assert_eq!(seen.borrow().by_node()[&NodeId(2)], [VOTER].into());
     assert!(done.is_empty(), "the next round tries again");
 }
