@@ -8,7 +8,7 @@ use crate::args::{Parsed, command_config, flag, option, repeated};
 use crate::command_config::client_options;
 use crate::failure::Failure;
 use crate::shadow::arguments::{fresh_uuid, seed, wall_ms};
-use crate::storage_tool::{check_voter_addresses, initial_voters, scram};
+use crate::storage_tool::{check_first_voters, initial_voters, scram};
 use crate::{lockout, peers, running_brokers, stale_brokers};
 use clap::Command;
 use quorate_base::{Attempt, NodeId, Offset, Prng, ReplicaKey, utc_text};
@@ -266,7 +266,7 @@ fn new_voters(
     attempt: Attempt,
 ) -> Result<(InitialVoters, bool), Failure> {
     let voters = initial_voters(parsed, config)?;
-    check_voter_addresses(&voters)?;
+    check_first_voters(&voters)?;
     let voters = match voters {
         // Its directory's id must be known before the snapshot is written.
         InitialVoters::Standalone { endpoints } => InitialVoters::Explicit(vec![Voter {

@@ -258,6 +258,18 @@ fn saved_log_without_a_manifest_does_not_become_a_backup() {
 }
 
 #[test]
+fn no_backup_is_put_among_partitions() {
+    let (node, server) = lone_quorum(1);
+    let (broker, address) = (node.dir().with_file_name("broker"), server.await_active());
+    fs::create_dir_all(&broker).expect("created");
+    fs::write(broker.join("recovery-point-offset-checkpoint"), "").expect("written");
+    for to in [broker.join("backup"), node.dir().join("__cluster_metadata-0/backup")] {
+        backup(&address, &to).assert_err(3, "inside a node's log directory");
+        assert!(!to.exists());
+    }
+}
+
+#[test]
 fn restored_directory_is_explained_before_its_first_start() {
     let (node, server) = lone_quorum(1);
     let to = node.dir().with_file_name("backup");

@@ -125,7 +125,8 @@ fn unusable_values_are_refused_only_if_they_would_be_written() {
     let (good, empty) = (voter("localhost"), "--add-scram=SCRAM-SHA-256=[name=a,password=]");
     let (any, any_v6) = (voter("0.0.0.0"), voter("[0:0:0:0:0:0:0:0]"));
     let formatted = Node::standalone(1);
-    for flags in [&[&*any][..], &[&*any_v6], &[&*good, empty]] {
+    let reserved = "--initial-controllers=1@localhost:9093:AAAAAAAAAAAAAAAAAAAAAQ";
+    for flags in [&[&*any][..], &[&*any_v6], &[reserved], &[&*good, empty]] {
         let flags = [flags, &["--ignore-formatted"]].concat();
         assert_eq!(format(&Node::dynamic(1), &flags).exit_code, 2, "{flags:?}");
         let again = ["storage", "format", "-t", "cluster-A", "-c", &formatted.file()];

@@ -178,8 +178,10 @@ fn static_voters_are_not_taken_from_a_brokers_list() {
     };
     fs::write(dir.join(LOG), encode_data_batch(0, 1, 1000, &[1, 2].map(registration)))
         .expect("written");
-    let found = plan(&request(&golden[..1])).expect("a plan");
+    let target = Some(golden[0].root.clone());
+    let found = plan(&Request { target, ..request(&golden[..1]) }).expect("a plan");
     assert_eq!(Vec::from_iter(found.old_voters.iter().map(|it| it.id.0)), [1, 2, 7]);
+    assert!(found.candidates.iter().all(|it| !it.is_voter), "its own list says so");
 }
 
 /// An earlier recovery or a hostile request has left the same high epoch on both disks. A voter knows a recovery by its epoch.

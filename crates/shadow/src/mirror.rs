@@ -136,6 +136,11 @@ impl Mirror {
         now_ms: i64,
     ) -> Result<Mirror, ShadowError> {
         let disk: Arc<dyn Disk> = Arc::new(FileDisk);
+        let is_in_log = dir.iter().any(|name| name == METADATA_DIR);
+        if is_in_log || quorate_storage::is_in_brokers_directory(disk.as_ref(), dir) {
+            let why = "it is inside a node's log directory, where another folder can keep the node from starting; give a directory outside of it";
+            return Err(ShadowError::NotAMirror { dir: dir.to_owned(), why: why.to_owned() });
+        }
         if !dir.is_dir() {
             disk.create_dir_all(dir).map_err(|source| storage_at(dir, source))?;
             // The metadata has secrets. Some file systems have no modes, so this may fail.

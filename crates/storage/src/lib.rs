@@ -66,7 +66,8 @@ pub use meta_properties::{META_PROPERTIES, MetaProperties};
 #[cfg(feature = "mutants")]
 pub use mutant::{MUTANT, Mutant};
 pub use node_dir::{
-    COPY_MANIFEST, LOCK, METADATA_DIR, NodeDir, NodeDirConfig, check_directories, open_node_dir,
+    COPY_MANIFEST, LOCK, METADATA_DIR, NodeDir, NodeDirConfig, check_directories,
+    is_in_brokers_directory, open_node_dir,
 };
 pub use read_only_disk::ReadOnlyDisk;
 pub use recovery::{

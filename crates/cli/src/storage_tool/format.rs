@@ -43,7 +43,7 @@ pub fn run(args: &Parsed) -> Result<(), Failure> {
     lost_properties::refuse(&config, cluster_id)?;
     let is_formatted = MetaProperties::load(&FileDisk, &config.metadata_dir)?.is_some();
     if !is_formatted && voters != InitialVoters::None {
-        check_voter_addresses(&voters)?;
+        check_first_voters(&voters)?;
         config.combined.iter().try_for_each(combined::check_new_cluster)?;
     }
     let replaces_disk = !is_formatted
@@ -292,9 +292,16 @@ pub fn initial_voters(args: &Parsed, config: &StorageConfig) -> Result<InitialVo
     Ok(InitialVoters::None)
 }
 
-/// Refuses initial voters that no other node could call. A script that repeats its format at each start must not fail for that.
-pub fn check_voter_addresses(voters: &InitialVoters) -> Result<(), Failure> {
+/// Refuses initial voters that no other node could call or identify. A script that repeats its format at each start must not fail for that.
+pub fn check_first_voters(voters: &InitialVoters) -> Result<(), Failure> {
     let InitialVoters::Explicit(voters) = voters else { return Ok(()) };
+    if let Some(voter) = voters.iter().find(|it| it.key.directory_id.is_some_and(Uuid::is_reserved))
+    {
+        return Err(Failure::usage(format!(
+            "Initial controller {} has a directory id that Kafka reserves. `quorate storage random-uuid` prints a usable one.",
+            voter.key.id
+        )));
+    }
     match voters.iter().find(|voter| voter.endpoints.iter().any(|it| is_all_interfaces(&it.host))) {
         Some(voter) => Err(Failure::usage(format!(
             "Initial controller {} has the address of all interfaces, so no other node can connect to it. Use a name or an \

@@ -5,7 +5,7 @@ mod format;
 mod lost_properties;
 pub mod scram;
 
-pub use format::{check_voter_addresses, format_to_join, initial_voters};
+pub use format::{check_first_voters, format_to_join, initial_voters};
 
 use crate::args::{Parsed, as_kafkas_tool, flag, option, repeated};
 use crate::failure::Failure;

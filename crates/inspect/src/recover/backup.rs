@@ -18,8 +18,6 @@ pub(super) const COPY_INFIX: &str = ".before-recover-";
 pub(super) const WHOLE: Range<u64> = 0..u64::MAX;
 /// The files in the directory's root that are copied in addition to the metadata log.
 const ROOT_FILES: [&str; 4] = ["meta.properties", VOTE, COMMITTED, "bootstrap.checkpoint"];
-/// A broker creates this file in each of its log directories.
-const BROKERS_CHECKPOINT: &str = "recovery-point-offset-checkpoint";
 
 /// The folder in which the copy of a directory is made.
 pub(super) fn copy_parent(it: &Candidate, backup_dir: Option<&Path>) -> PathBuf {
@@ -44,8 +42,7 @@ pub(super) fn back_up(
     let number = place.filter(|_| is_shared).map(|it| format!("-{}", it + 1)).unwrap_or_default();
     let to = parent.join(format!("{name}{number}{COPY_INFIX}{stamp}"));
     let fail = ExecuteError::io;
-    let absolute = std::path::absolute(&parent).map_err(|e| fail("open", &parent, e))?;
-    if absolute.ancestors().any(|it| it.join(BROKERS_CHECKPOINT).exists()) {
+    if quorate_storage::is_in_brokers_directory(&FileDisk, &parent) {
         let why = "a broker does not start with another folder in its log directory; name another --backup-dir";
         return Err(fail("keep a copy in", &parent, io::Error::other(why)));
     }

@@ -264,8 +264,10 @@ fn decide(request: &Request, mut candidates: Vec<Candidate>) -> Result<Plan, Pla
     candidates.sort_by_key(|it| std::cmp::Reverse(rank(it)));
     let best = &candidates[0].inspection;
     let old_voters = old_voters(best);
+    let are_guessed = best.log.voters.is_none() && best.log.leader.is_none() && !lists_itself(best);
     for it in &mut candidates {
-        it.is_voter = old_voters.iter().any(|voter| same_replica(*voter, it.key));
+        it.is_voter = old_voters.iter().any(|voter| same_replica(*voter, it.key))
+            && (!are_guessed || lists_itself(&it.inspection));
     }
     let target = pick_target(request, &candidates)?;
     // If the target's log is as good as the best one, use it. Then no log has to be copied.
@@ -346,7 +348,7 @@ pub(super) fn old_voters(best: &Inspection) -> Vec<ReplicaKey> {
     let listed = best.vote.static_voters().map(<[NodeId]>::to_vec);
     let logged = best.log.leader.as_ref().map(|it| it.voters.clone());
     // A broker has only the list of its own configuration, and any one voter in it is enough to find the leader.
-    let votes = best.meta().zip(listed.as_ref()).is_none_or(|(it, ids)| ids.contains(&it.node_id));
+    let votes = lists_itself(best);
     // A snapshot has no list. Some registered controllers may be no voters, but too many only make a majority harder to show.
     let with_registered = |listed: Vec<NodeId>| {
         let registered = best.log.image.iter().flat_map(|it| it.image.cluster.controllers());
@@ -356,6 +358,11 @@ pub(super) fn old_voters(best: &Inspection) -> Vec<ReplicaKey> {
     let ids = ids.unwrap_or_else(|| best.acknowledged.keys().copied().collect());
     let key = |id| ReplicaKey { id, directory_id: None };
     ids.into_iter().map(key).collect()
+}
+
+/// False if the directory has a list of static voters without its own node.
+fn lists_itself(it: &Inspection) -> bool {
+    it.meta().zip(it.vote.static_voters()).is_none_or(|(meta, ids)| ids.contains(&meta.node_id))
 }
 
 fn pick_target(request: &Request, candidates: &[Candidate]) -> Result<usize, PlanError> {

@@ -122,7 +122,9 @@ impl Audit {
         let old = self.by_records.extract_if(.., |_, line| line.last.is_some_and(|it| it < offset));
         old.map(|(key, line)| {
             let was_rebuilt = epoch.saturating_sub(key.0) >= RESTORE_EPOCH_GAP;
-            without_changes(key, line, was_rebuilt.then_some(Doubt::BeforeRecovery))
+            // Epochs only rise in a log. So this line is from another one, such as a recovery that was undone.
+            let doubt = (key.0 > epoch).then_some(Doubt::NotInLog);
+            without_changes(key, line, doubt.or(was_rebuilt.then_some(Doubt::BeforeRecovery)))
         })
         .collect()
     }
@@ -167,6 +169,16 @@ mod tests {
         }
         let doubts = Vec::from_iter(audit.take_before(50, 20_001).iter().map(|it| it.doubt));
         assert_eq!(doubts, [Some(Doubt::BeforeRecovery), None]);
+    }
+
+    #[test]
+    fn lines_of_an_undone_recovery_are_doubted() {
+        let mut audit = Audit::default();
+        for text in [line("a", 10, 12, 3), line("b", 13, 13, 20_000)] {
+            audit.add(text.as_bytes());
+        }
+        let doubts = Vec::from_iter(audit.take_before(50, 3).iter().map(|it| it.doubt));
+        assert_eq!(doubts, [None, Some(Doubt::NotInLog)]);
     }
 
     #[test]
