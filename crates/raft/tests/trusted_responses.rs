@@ -308,8 +308,15 @@ fn leader_lets_no_request_name_an_address() {
         one.claimed(key(id), 10);
     }
     for epoch in [6, 7] {
+        // Its call may have to wait. But its response names the address that it has chosen.
         let actions = one.ask(1, begin_at(2, epoch, "evil"));
-        assert!(calls(&actions).iter().all(|(_, host)| host != "evil"), "{actions:?}");
+        let AnyResponse::BeginQuorumEpoch(response) = answered(&actions) else {
+            panic!("{actions:?}")
+        };
+        assert_eq!(
+            Vec::from_iter(response.node_endpoints.iter().map(|it| it.host.as_str())),
+            ["n2"]
+        );
     }
 }
 

@@ -74,9 +74,14 @@ fn handshake_of_empty_records_ends() {
     let mut kind = [0];
     stream.read_exact(&mut kind).expect("a response");
     assert_eq!(kind, [22], "the handshake goes on");
-    let empty_records = [23, 3, 3, 0, 0].repeat(2000);
-    let sent = (0..1000).take_while(|_| stream.write_all(&empty_records).is_ok()).count();
-    assert!(sent < 1000, "the server has taken 10 MB");
+    // The TLS library itself refuses more than 32 empty records in a row.
+    let records = [&[23, 3, 3, 0, 0].repeat(31)[..], &[23, 3, 3, 0, 1, 0]].concat().repeat(2000);
+    let (invalid_record, alert) = ([99, 3, 3, 0, 1, 0], [21, 3, 3, 0, 2]);
+    // Both may fail, because the server closes the connection.
+    let _ = stream.write_all(&[&records[..], &invalid_record].concat());
+    let mut response = Vec::new();
+    let _ = stream.read_to_end(&mut response);
+    assert!(!response.windows(5).any(|it| it == alert), "the server has read all 300 KB");
 }
 
 #[test]
