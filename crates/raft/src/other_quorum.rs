@@ -36,6 +36,8 @@ struct Facts {
     other_is_predecessor: bool,
     /// The other leader has replaced this node as the only voter, by changes of the voters or by a recovery.
     other_is_successor: bool,
+    /// The other log was recovered or restored after this log's last record.
+    other_is_later: bool,
     /// The other quorum is older. It has the longer log, because each quorum writes at least two records per second.
     other_is_longer: bool,
 }
@@ -47,6 +49,8 @@ impl Facts {
         match self {
             // A restored log names no former voter, so it cannot recognize its quorum. But the backup has all that it has.
             Facts { unused: Some(UnusedLog::Restored), .. } => true,
+            // Nor can its former voter recognize it. But brokers or clients rely on it, and this node would be a second leader.
+            _ if self.was_replaced_while_down() => true,
             // The other quorum may be the mistake: new voters were formatted with this cluster id, or a backup was restored.
             Facts { has_topics: true, is_related: false, .. } => false,
             // The recovery was not needed.
@@ -63,6 +67,11 @@ impl Facts {
             Facts { is_about_to_lead: true, .. } if is_working_majority => true,
             _ => self.other_is_longer,
         }
+    }
+
+    fn was_replaced_while_down(self) -> bool {
+        let other_is_used = self.other_works && !self.other_is_unused;
+        self.is_about_to_lead && self.other_is_later && !self.other_is_earlier && other_is_used
     }
 }
 
@@ -101,7 +110,7 @@ impl Raft {
             true => ". Both nodes have the same node.id: give one of them another id first",
             false => "",
         };
-        let last_copy = match facts.has_topics && facts.is_related {
+        let last_copy = match facts.has_topics && (facts.is_related || facts.other_is_later) {
             true => format!(". {LAST_COPY}"),
             false => String::new(),
         };
@@ -163,6 +172,7 @@ impl Raft {
                 && !was_recovered
                 && self.has_replaced_voters_of(other),
             other_is_successor: is_related && has_succeeded,
+            other_is_later: was_recovered,
             unused: unused.filter(|_| !mutated!(self, RestoredLeadsAnyway)),
             has_topics: self.has_topics,
             is_about_to_lead,
@@ -187,7 +197,7 @@ mod tests {
     fn all_facts() -> impl Iterator<Item = Facts> {
         let kinds = [None, Some(UnusedLog::Recovered { from_epoch: 0 }), Some(UnusedLog::Restored)];
         kinds.into_iter().flat_map(|unused| {
-            (0..1u16 << 11).map(move |bits| {
+            (0..1u16 << 12).map(move |bits| {
                 let bit = |n: u8| bits >> n & 1 == 1;
                 Facts {
                     unused,
@@ -202,6 +212,7 @@ mod tests {
                     other_is_predecessor: bit(8),
                     other_is_successor: bit(9),
                     other_is_unused: bit(10),
+                    other_is_later: bit(11),
                 }
             })
         })
@@ -217,7 +228,16 @@ mod tests {
     #[test]
     fn only_copy_of_topics_never_yields_to_strangers() {
         let is_only_copy = |it: &Facts| it.has_topics && it.unused != Some(UnusedLog::Restored);
-        for it in all_facts().filter(|it| is_only_copy(it) && !it.is_related) {
+        for it in all_facts().filter(|it| is_only_copy(it) && !it.is_related && !it.other_is_later)
+        {
+            assert!(!it.must_give_way(), "{it:?}");
+        }
+    }
+
+    #[test]
+    fn leader_with_topics_never_yields_to_a_restore() {
+        let is_used = |it: &Facts| it.has_topics && it.unused.is_none() && !it.is_about_to_lead;
+        for it in all_facts().filter(|it| is_used(it) && !it.is_related) {
             assert!(!it.must_give_way(), "{it:?}");
         }
     }
@@ -232,7 +252,9 @@ mod tests {
 
     #[test]
     fn used_log_never_yields_to_its_predecessor() {
-        for it in all_facts().filter(|it| it.unused.is_none() && it.other_is_predecessor) {
+        for it in all_facts()
+            .filter(|it| it.unused.is_none() && it.other_is_predecessor && !it.other_is_later)
+        {
             assert!(!it.must_give_way(), "{it:?}");
         }
     }

@@ -1,7 +1,8 @@
 //! The only voter of a quorum finds another quorum of its cluster: one of the two is a mistake.
 
 use crate::replica::*;
-use quorate_base::{RECOVERY_EPOCH_MARGIN, UnusedLog};
+use quorate_base::{RECOVERY_EPOCH_MARGIN, RESTORE_EPOCH_GAP, UnusedLog};
+use quorate_protocol::own_tags;
 
 /// The directory of node 1 was formatted as a quorum of its own. Node 2 leads the real one.
 fn formatted_alone(configured: &[NodeId]) -> (Replica, Vec<Action>) {
@@ -211,6 +212,29 @@ fn lone_voter_with_topics_ignores_unrelated_quorum() {
         assert!(!stops(&actions), "{actions:?}");
         assert!(warnings(&actions).contains("stop the wrong one"), "{actions:?}");
         one.until(Role::Leader);
+    }
+}
+
+/// The disk of the only voter seemed lost, and a backup was restored as node 2.
+#[test]
+fn only_voter_does_not_lead_next_to_its_restore() {
+    for is_used in [true, false] {
+        let (mut one, actions) = alone(&[NodeId(2)], true);
+        let (rpc, _) = sent_fetch(&actions).expect("it asks who leads");
+        let actions = one.respond(rpc, leads(2, RESTORE_EPOCH_GAP + 9));
+        let rpc = sent_describe(&actions).expect("it asks the leader itself");
+        let mut quorum = quorum_of(2, RESTORE_EPOCH_GAP + 9, 1_000_000_000);
+        if let PeerResponse::DescribeQuorum(response) = &mut quorum {
+            let tags = &mut response.topics[0].partitions[0].unknown_tags;
+            let restored = RESTORE_EPOCH_GAP + 8;
+            tags.insert(own_tags::LAST_RECOVERY, restored.to_be_bytes().to_vec().into());
+            if !is_used {
+                tags.insert(own_tags::UNUSED, Vec::new().into());
+            }
+        }
+        let actions = one.respond(rpc, quorum);
+        assert_eq!(stops(&actions), is_used, "{actions:?}");
+        assert!(format!("{actions:?}").contains("last copy"), "{actions:?}");
     }
 }
 
