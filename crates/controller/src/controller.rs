@@ -23,8 +23,8 @@ use crate::size::fitting;
 use crate::timeline::{Reply, Timeline};
 use crate::zk_migration::must_wait_for_copy;
 use crate::{
-    Client, ControllerConfig, Draft, Env, Heartbeats, RaftView, ReadView, RequestContext,
-    RequestId, TokenSecrets,
+    ControllerConfig, Draft, Env, Heartbeats, RaftView, ReadView, RequestContext, RequestId,
+    TokenSecrets,
 };
 use crate::{MAX_RECORDS_PER_USER_OP, Unwritable, dispatch, is_read};
 use quorate_base::{Epoch, Incident, LogLevel, NodeId, Now, Offset, Prng, Time};
@@ -370,7 +370,7 @@ impl Controller {
         if !is_whole && !effect(&request).is_of_broker() {
             return self.refuse(step, token, version, &request, ErrorCode::PolicyViolation);
         }
-        let client = (!effect(&request).is_of_broker()).then(|| Client::of(&context));
+        let client = overload::charged_client(&context, &request);
         if let Some((level, validate_only)) = decided.kraft_version {
             // Raft may refuse, and then no level may change. So the other levels are decided again after its response.
             let again = (!draft.is_empty()).then_some(context);

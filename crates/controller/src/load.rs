@@ -56,14 +56,14 @@ pub(crate) struct Charge {
 #[derive(Default)]
 pub(crate) struct Loads {
     total: Load,
-    /// The part without a client.
+    /// The part of brokers and of the controller itself.
     of_cluster: Load,
     /// No entry is empty.
     by_client: BTreeMap<Client, Load>,
 }
 
 impl Loads {
-    /// Counts a load. That of brokers and of the controller itself has no client.
+    /// Counts a load. That of the controller itself, and of brokers' registrations and heartbeats, has no client.
     pub(crate) fn charge(&mut self, client: Option<Client>, load: Load) -> Charge {
         let charge = Charge { client, load };
         self.change(&charge, |sum, part| sum + part);
@@ -76,10 +76,10 @@ impl Loads {
 
     fn change(&mut self, charge: &Charge, with: fn(usize, usize) -> usize) {
         self.total = self.total.combine(charge.load, with);
-        let Some(client) = &charge.client else {
+        if matches!(charge.client, None | Some(Client::Broker(_))) {
             self.of_cluster = self.of_cluster.combine(charge.load, with);
-            return;
-        };
+        }
+        let Some(client) = &charge.client else { return };
         match self.of(client).combine(charge.load, with) {
             own if own == Load::default() => self.by_client.remove(client),
             own => self.by_client.insert(client.clone(), own),

@@ -48,6 +48,8 @@ pub enum Client {
     Address(IpAddr),
     /// A client whose requests brokers forward.
     Forwarded(Box<Client>),
+    /// The broker that a report about partitions names. Brokers usually share one principal.
+    Broker(i32),
 }
 
 impl Client {
@@ -78,6 +80,7 @@ impl std::fmt::Display for Client {
             Client::Principal(name) => write!(f, "{name:.200}"),
             Client::Address(address) => write!(f, "{address}"),
             Client::Forwarded(client) => write!(f, "{client} (through brokers)"),
+            Client::Broker(id) => write!(f, "broker {id}"),
         }
     }
 }

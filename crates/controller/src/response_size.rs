@@ -78,7 +78,13 @@ fn text_bytes(response: &AnyResponse) -> usize {
             owners.chain(renewers.map(|it| it.principal_name.len())).sum()
         }
         AnyResponse::ElectLeaders(it) => {
-            it.replica_election_results.iter().map(|it| it.topic.len()).sum()
+            let topics = it.replica_election_results.iter();
+            let results = topics.clone().flat_map(|it| &it.partition_result);
+            topics.map(|it| it.topic.len()).chain(results.map(|it| length(&it.error_message))).sum()
+        }
+        AnyResponse::AlterPartitionReassignments(it) => {
+            let results = it.responses.iter().flat_map(|it| &it.partitions);
+            results.map(|it| length(&it.error_message)).sum()
         }
         AnyResponse::ListPartitionReassignments(it) => {
             it.topics.iter().map(|it| it.name.len()).sum()
@@ -113,4 +119,28 @@ fn stored_names_count_with_their_length() {
     for (index, response) in responses.iter().enumerate() {
         assert!(listed_bytes(response) > 30_000, "response {index}");
     }
+}
+
+#[cfg(test)]
+#[test]
+fn errors_of_partitions_count_with_their_length() {
+    use quorate_protocol::messages::{
+        alter_partition_reassignments_response as moves, elect_leaders_response as elections,
+    };
+    let error = || Some(KStr::from("e".repeat(300)));
+    let result = elections::PartitionResult { error_message: error(), ..Default::default() };
+    let partition_result = vec![result; 100];
+    let replica_election_results =
+        vec![elections::ReplicaElectionResult { partition_result, ..Default::default() }];
+    let result =
+        moves::ReassignablePartitionResponse { error_message: error(), ..Default::default() };
+    let responses = vec![moves::ReassignableTopicResponse {
+        partitions: vec![result; 100],
+        ..Default::default()
+    }];
+    let all: [AnyResponse; 2] = [
+        elections::ElectLeadersResponse { replica_election_results, ..Default::default() }.into(),
+        moves::AlterPartitionReassignmentsResponse { responses, ..Default::default() }.into(),
+    ];
+    assert_eq!(all.map(|it| listed_bytes(&it) > 30_000), [true; 2]);
 }

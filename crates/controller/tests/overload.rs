@@ -7,6 +7,7 @@ use quorate_controller::{
     AuthorizerConfig, ControllerConfig, Event, Principal, RequestContext, RequestId,
     UNCOMMITTED_BYTES_MAX, UNCOMMITTED_RECORDS_MAX,
 };
+use quorate_metadata::Image;
 use quorate_protocol::messages::assign_replicas_to_dirs_request::{
     DirectoryData, PartitionData, TopicData,
 };
@@ -103,29 +104,59 @@ fn heavy_clients_never_cause_the_refusal_of_a_light_one() {
     assert!(refused > 50, "only {refused} were refused");
 }
 
-#[test]
-fn reports_of_a_broker_leave_room_for_users() {
-    let image = large::image(1, true, &mut Prng::new(1));
-    let mut leader = Leader { world: large::world(&image, usize::MAX), token: 1_000 };
-    let topic_id = large::topic_id(0);
-    let broker_id = image.topics.partition(topic_id, 0).expect("it exists").replicas()[0].0;
-    // Each mention of the partition becomes a record, unless it is in that directory already.
-    let mut is_refused = |directory: usize| {
-        let partitions = vec![PartitionData::default(); 9_000];
+/// A leader of partitions, and the brokers that report about them.
+struct Reporters {
+    leader: Leader,
+    image: Image,
+    turn: usize,
+}
+
+impl Reporters {
+    fn new() -> Reporters {
+        let image = large::image(1, true, &mut Prng::new(1));
+        let leader = Leader { world: large::world(&image, usize::MAX), token: 1_000 };
+        Reporters { leader, image, turn: 0 }
+    }
+
+    /// One replica of a partition reports its two directories in turn. Each mention becomes a record, unless it is there already.
+    fn accepts(&mut self, replica: usize, mentions: usize) -> bool {
+        let topic_id = large::topic_id(0);
+        let partition = self.image.topics.partition(topic_id, 0).expect("it exists");
+        let broker_id = partition.replicas()[replica].0;
+        self.turn += 1;
+        let partitions = vec![PartitionData::default(); mentions];
         let topics = vec![TopicData { topic_id, partitions, ..Default::default() }];
-        let id = large::directories(broker_id)[directory];
-        let directories = vec![DirectoryData { id, topics, ..Default::default() }];
-        let broker_epoch = broker_id.into();
+        let id = large::directories(broker_id)[self.turn % 2];
         let report = AssignReplicasToDirsRequest {
             broker_id,
-            broker_epoch,
-            directories,
+            broker_epoch: broker_id.into(),
+            directories: vec![DirectoryData { id, topics, ..Default::default() }],
             ..Default::default()
         };
-        let token = leader.world.send(report.into());
-        leader.world.answers.contains_key(&token)
-    };
-    let most = 2 + UNCOMMITTED_RECORDS_MAX as usize / 9_000;
-    assert!((0..=most).filter(|it| is_refused(it % 2) && *it > 1).count() > 0);
-    assert!(leader.accepts("admin", 0));
+        let token = self.leader.world.send(report.into());
+        !self.leader.world.answers.contains_key(&token)
+    }
+
+    fn flood(&mut self, replica: usize) {
+        // The first report may change nothing, and get its response at once.
+        self.accepts(replica, 1);
+        let most = 2 + UNCOMMITTED_RECORDS_MAX as usize / 9_000;
+        assert!((0..most).any(|_| !self.accepts(replica, 9_000)), "no report is refused");
+    }
+}
+
+#[test]
+fn reports_of_a_broker_leave_room_for_users() {
+    let mut brokers = Reporters::new();
+    brokers.flood(0);
+    assert!(brokers.leader.accepts("admin", 0));
+}
+
+#[test]
+fn reports_of_a_broker_leave_room_for_other_brokers() {
+    let mut brokers = Reporters::new();
+    brokers.flood(0);
+    assert_eq!([brokers.accepts(1, 2), brokers.accepts(0, 2)], [true, false]);
+    let told = brokers.leader.world.told;
+    assert!(told.iter().any(|(_, it)| it.contains("Of all clients, broker ")), "{told:?}");
 }

@@ -1,5 +1,5 @@
 //! Refuses the changes of users while too much waits for a commit. The clients that cause the load are refused first.
-//! Only the brokers' own load holds back their reports about partitions, which they repeat.
+//! Only the brokers' own load holds back their reports about partitions, which they repeat. There too, heavy brokers are refused first.
 
 use super::{Controller, Step};
 use crate::env::allowed;
@@ -13,6 +13,18 @@ use std::time::Duration;
 const HEAVY_PERCENT: usize = 5;
 const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 
+/// Whose share the records and the response of a request count toward. Registrations and heartbeats are never refused, and have none.
+pub(super) fn charged_client(
+    context: &RequestContext,
+    request: &ControllerRequest,
+) -> Option<Client> {
+    match request {
+        ControllerRequest::AlterPartition(it) => Some(Client::Broker(it.broker_id)),
+        ControllerRequest::AssignReplicasToDirs(it) => Some(Client::Broker(it.broker_id)),
+        _ => (!effect(request).is_of_broker()).then(|| Client::of(context)),
+    }
+}
+
 impl Controller {
     /// Whether there is room for a change now. If not, this reports that, and the caller has to refuse it.
     pub(super) fn admit(
@@ -21,11 +33,10 @@ impl Controller {
         context: &RequestContext,
         request: &ControllerRequest,
     ) -> bool {
-        let has_room = match request {
-            ControllerRequest::AlterPartition(_) | ControllerRequest::AssignReplicasToDirs(_) => {
-                self.timeline.loads().records_of_cluster().percent() < 100
-            }
-            _ => effect(request).is_of_broker() || !self.is_too_far_ahead(step, context),
+        let has_room = match charged_client(context, request) {
+            Some(broker @ Client::Broker(_)) => self.has_room_for_report(&broker),
+            Some(client) => !self.is_too_far_ahead(step, context, &client),
+            None => true,
         };
         if !has_room {
             self.report_overload(step);
@@ -33,8 +44,21 @@ impl Controller {
         has_room
     }
 
-    fn is_too_far_ahead(&self, step: &Step<'_>, context: &RequestContext) -> bool {
-        let is_heavy = || self.timeline.loads().of(&Client::of(context)).percent() >= HEAVY_PERCENT;
+    fn has_room_for_report(&self, broker: &Client) -> bool {
+        match self.timeline.loads().records_of_cluster().percent() {
+            ..100 => true,
+            // A broker can name the ids of others. That must still leave room for users.
+            100..150 => !self.is_heavy(broker),
+            _ => false,
+        }
+    }
+
+    fn is_heavy(&self, client: &Client) -> bool {
+        self.timeline.loads().of(client).percent() >= HEAVY_PERCENT
+    }
+
+    fn is_too_far_ahead(&self, step: &Step<'_>, context: &RequestContext, client: &Client) -> bool {
+        let is_heavy = || self.is_heavy(client);
         self.is_active()
             && match self.load(step).percent() {
                 ..100 => false,
@@ -65,11 +89,11 @@ impl Controller {
         self.next_overload_report = step.now.time + REPORT_INTERVAL;
         let Load { records, record_bytes, replies, reply_bytes } = self.load(step);
         let advice = match self.timeline.loads().heaviest() {
+            Some((broker @ Client::Broker(_), own)) if own.percent() >= HEAVY_PERCENT => {
+                format!("Of all clients, {broker} has sent the most. Check its log, and")
+            }
             Some((client, own)) if own.percent() >= HEAVY_PERCENT => {
                 format!("The largest part comes from {client}. Slow that client down, or check")
-            }
-            _ if self.timeline.loads().records_of_cluster().percent() >= 50 => {
-                "Most records come from the requests of brokers. Check their logs, and".to_owned()
             }
             _ => "No single client causes this. Check".to_owned(),
         };
