@@ -204,7 +204,7 @@ fn no_copy_is_put_among_a_brokers_partitions() {
     let [root, copies] = [root, broker.join("copies")].map(|it| it.display().to_string());
     let options = ["--no-probe", "--trust-clock", "--execute", "--accept-loss", "--backup-dir"];
     let refused = quorate(&[&["recover", &root][..], &options, &[&copies]].concat());
-    refused.assert_err(1, "a broker does not start with another folder");
+    refused.assert_err(1, "may not start with another folder");
     assert_eq!(fs::read_dir(broker).expect("it exists").count(), 1);
 }
 

@@ -72,11 +72,13 @@ pub const VOTER_FORM: &str = "id@host:port";
 pub const HOST_PORT_FORM: &str = "host:port";
 /// The limit of DNS (RFC 1035). A far longer name would not fit into a record.
 const HOST_MAX_BYTES: usize = 255;
+/// The longest text that a record can hold.
+const NAME_MAX_BYTES: usize = i16::MAX as usize;
 
 /// Parses `NAME://host:port`. Hosts may be empty (all interfaces) or an IPv6 address in brackets.
 pub fn parse_listener(text: &str) -> Option<Listener> {
     let (name, address) = text.split_once("://")?;
-    let name_ok = !name.is_empty()
+    let name_ok = (1..=NAME_MAX_BYTES).contains(&name.len())
         && name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.'));
     if !name_ok {
         return None;
@@ -158,6 +160,12 @@ mod tests {
         {
             assert_eq!(parse_listener(bad), None, "{bad}");
         }
+    }
+
+    #[test]
+    fn listener_name_fits_into_a_record() {
+        let has_name = |length| parse_listener(&format!("{}://h:1", "A".repeat(length))).is_some();
+        assert_eq!([32_767, 32_768].map(has_name), [true, false]);
     }
 
     #[test]

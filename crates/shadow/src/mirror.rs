@@ -136,8 +136,7 @@ impl Mirror {
         now_ms: i64,
     ) -> Result<Mirror, ShadowError> {
         let disk: Arc<dyn Disk> = Arc::new(FileDisk);
-        let is_in_log = dir.iter().any(|name| name == METADATA_DIR);
-        if is_in_log || quorate_storage::is_in_brokers_directory(disk.as_ref(), dir) {
+        if quorate_storage::is_among_logs(dir) {
             let why = "it is inside a node's log directory, where another folder can keep the node from starting; give a directory outside of it";
             return Err(ShadowError::NotAMirror { dir: dir.to_owned(), why: why.to_owned() });
         }

@@ -4,7 +4,7 @@
 //! A process calls [`format()`] once and [`open_node_dir`] at each start. The result is split between threads. The disk
 //! thread owns the [`LogWriter`] (several appends, then one sync), the [`VoteStore`] and the [`CommittedStore`]. All
 //! threads may clone the [`LogReader`] and the [`Snapshots`]. This crate has no threads and reads no clock. All access
-//! goes through a [`Disk`]: [`FileDisk`] is the real one, [`MemDisk`] can simulate crashes.
+//! of a node goes through a [`Disk`]: [`FileDisk`] is the real one, [`MemDisk`] can simulate crashes.
 //!
 //! Rules for this crate:
 //! * Synced data survives a crash, and is never truncated silently.
@@ -30,6 +30,7 @@ mod meta_properties;
 mod mutant;
 mod node_dir;
 mod own_snapshots;
+mod places;
 mod read_only_disk;
 mod recovery;
 mod replaced_log;
@@ -66,9 +67,9 @@ pub use meta_properties::{META_PROPERTIES, MetaProperties};
 #[cfg(feature = "mutants")]
 pub use mutant::{MUTANT, Mutant};
 pub use node_dir::{
-    COPY_MANIFEST, LOCK, METADATA_DIR, NodeDir, NodeDirConfig, check_directories,
-    is_in_brokers_directory, open_node_dir,
+    COPY_MANIFEST, LOCK, METADATA_DIR, NodeDir, NodeDirConfig, check_directories, open_node_dir,
 };
+pub use places::{is_among_logs, real_path};
 pub use read_only_disk::ReadOnlyDisk;
 pub use recovery::{
     LogRecovery, PARTITION_METADATA, SnapshotFit, TornTail, ensure_partition_metadata, open_log,

@@ -371,16 +371,6 @@ pub(crate) fn check_only_metadata_log(
     Ok(())
 }
 
-/// Whether this path is a log directory that a broker has used, or is inside one. A broker does not start with another folder there.
-pub fn is_in_brokers_directory(disk: &dyn Disk, path: &Path) -> bool {
-    let absolute = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
-    // `dir/../other` is not inside `dir`.
-    let parents = absolute.ancestors().take_while(|it| !it.ends_with(".."));
-    parents
-        .map(|it| it.join("recovery-point-offset-checkpoint"))
-        .any(|it| matches!(disk.len(&it), Ok(Some(_))))
-}
-
 /// The checked `meta.properties` of all directories, the metadata directory first.
 fn load_metas(
     disk: &dyn Disk,

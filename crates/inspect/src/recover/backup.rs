@@ -42,22 +42,17 @@ pub(super) fn back_up(
     let number = place.filter(|_| is_shared).map(|it| format!("-{}", it + 1)).unwrap_or_default();
     let to = parent.join(format!("{name}{number}{COPY_INFIX}{stamp}"));
     let fail = ExecuteError::io;
-    if quorate_storage::is_in_brokers_directory(&FileDisk, &parent) {
-        let why = "a broker does not start with another folder in its log directory; name another --backup-dir";
-        return Err(fail("keep a copy in", &parent, io::Error::other(why)));
-    }
-    let is_new = !parent.exists();
-    FileDisk.create_dir_all(&parent).map_err(|e| fail("create", &parent, e))?;
-    let real = fs::canonicalize(&parent).map_err(|e| fail("open", &parent, e))?;
-    let is_in_log = plan.candidates.iter().any(|it| real.starts_with(real_log_dir(&it.directory)));
-    if is_in_log || real.iter().any(|name| name == METADATA_DIR) {
-        if is_new {
-            // A folder in the log would stop the next attempt.
-            let _ = fs::remove_dir(&parent);
-        }
+    let real = quorate_storage::real_path(&parent);
+    if plan.candidates.iter().any(|it| real.starts_with(real_log_dir(&it.directory))) {
         let why = format!("the recovery replaces {METADATA_DIR}; name another --backup-dir");
         return Err(fail("keep a copy in", &parent, io::Error::other(why)));
     }
+    if quorate_storage::is_among_logs(&parent) {
+        let why =
+            "a node may not start with another folder among its logs; name another --backup-dir";
+        return Err(fail("keep a copy in", &parent, io::Error::other(why)));
+    }
+    FileDisk.create_dir_all(&parent).map_err(|e| fail("create", &parent, e))?;
     // Never write into an existing copy, because it belongs to an earlier recovery.
     // The log has credentials, and the parent may be open to everybody.
     fs::DirBuilder::new().mode(0o700).create(&to).map_err(|e| fail("create", &to, e))?;

@@ -263,8 +263,7 @@ fn decide(request: &Request, mut candidates: Vec<Candidate>) -> Result<Plan, Pla
     };
     candidates.sort_by_key(|it| std::cmp::Reverse(rank(it)));
     let best = &candidates[0].inspection;
-    let old_voters = old_voters(best);
-    let are_guessed = best.log.voters.is_none() && best.log.leader.is_none() && !lists_itself(best);
+    let (old_voters, are_guessed) = (old_voters(best), voters_are_guessed(best));
     for it in &mut candidates {
         it.is_voter = old_voters.iter().any(|voter| same_replica(*voter, it.key))
             && (!are_guessed || lists_itself(&it.inspection));
@@ -347,17 +346,24 @@ pub(super) fn old_voters(best: &Inspection) -> Vec<ReplicaKey> {
     }
     let listed = best.vote.static_voters().map(<[NodeId]>::to_vec);
     let logged = best.log.leader.as_ref().map(|it| it.voters.clone());
-    // A broker has only the list of its own configuration, and any one voter in it is enough to find the leader.
-    let votes = lists_itself(best);
     // A snapshot has no list. Some registered controllers may be no voters, but too many only make a majority harder to show.
     let with_registered = |listed: Vec<NodeId>| {
         let registered = best.log.image.iter().flat_map(|it| it.image.cluster.controllers());
         Vec::from_iter(BTreeSet::from_iter(registered.map(|it| it.id).chain(listed)))
     };
-    let ids = if votes { listed.or(logged) } else { logged.or(listed.map(with_registered)) };
+    let ids = match voters_are_guessed(best) {
+        true => listed.map(with_registered),
+        // A broker has only the list of its own configuration, and any one voter in it is enough to find the leader.
+        false => listed.filter(|_| lists_itself(best)).or(logged),
+    };
     let ids = ids.unwrap_or_else(|| best.acknowledged.keys().copied().collect());
     let key = |id| ReplicaKey { id, directory_id: None };
     ids.into_iter().map(key).collect()
+}
+
+/// Whether neither the log nor the node's own list has the voters.
+fn voters_are_guessed(it: &Inspection) -> bool {
+    it.log.voters.is_none() && it.log.leader.is_none() && !lists_itself(it)
 }
 
 /// False if the directory has a list of static voters without its own node.
