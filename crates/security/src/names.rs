@@ -44,6 +44,7 @@ pub trait Outcome: Clone + Default + Send + 'static {
 pub struct LookUps<O> {
     look_up: Box<LookUp>,
     running_max: usize,
+    of_domain_max: usize,
     state: Mutex<State<O>>,
     ended: Condvar,
 }
@@ -78,8 +79,17 @@ impl<O: Outcome> LookUps<O> {
         running_max: usize,
         look_up: impl Fn(&str) -> io::Result<Vec<IpAddr>> + Send + Sync + 'static,
     ) -> Arc<LookUps<O>> {
+        LookUps::by_domain(running_max, running_max, look_up)
+    }
+
+    /// The same, with at most `of_domain_max` names of one domain. So a zone that hangs leaves places to the others.
+    pub fn by_domain(
+        running_max: usize,
+        of_domain_max: usize,
+        look_up: impl Fn(&str) -> io::Result<Vec<IpAddr>> + Send + Sync + 'static,
+    ) -> Arc<LookUps<O>> {
         let (look_up, state) = (Box::new(look_up), Mutex::default());
-        Arc::new(LookUps { look_up, running_max, state, ended: Condvar::new() })
+        Arc::new(LookUps { look_up, running_max, of_domain_max, state, ended: Condvar::new() })
     }
 
     /// Joins a running lookup of this name, or starts one. Fails if too many are running.
@@ -116,7 +126,8 @@ impl<O: Outcome> LookUps<O> {
             }
             return Ok(running.outcome.clone());
         }
-        if state.running.len() >= self.running_max {
+        let of_domain = state.running.keys().filter(|it| domain(it) == domain(host)).count();
+        if state.running.len() >= self.running_max || of_domain >= self.of_domain_max {
             let why = format!(
                 "{} other look-ups wait for the name server: it does not respond",
                 state.running.len()
@@ -157,6 +168,11 @@ impl<O: Outcome> LookUps<O> {
         running.outcome.publish(found.map_err(|error| (error.kind(), error.to_string())));
         self.ended.notify_all();
     }
+}
+
+/// A name without its first label.
+fn domain(host: &str) -> &str {
+    host.split_once('.').map_or("", |(_, domain)| domain)
 }
 
 impl Outcome for Arc<OnceLock<Found>> {

@@ -13,6 +13,7 @@ use quorate_base::{NodeId, Time};
 use quorate_controller::{FastFencing, fast_fencing};
 use quorate_metadata::Str;
 use quorate_node::Event;
+use quorate_security::names::ask_system;
 use std::collections::HashMap;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
@@ -29,8 +30,6 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// sockets close one after another.
 const LOOKS_AFTER_MS: [u64; 6] = [0, 10, 50, 250, 1_000, 2_000];
 
-/// Maximum number of concurrent DNS lookups. Any client that can register a broker chooses these names.
-const LOOK_UPS_MAX: usize = 16;
 /// Maximum number of concurrent connections to brokers, for each of the two checks: whether a listener accepts, and
 /// later whether it still does.
 const CONNECTIONS_MAX: usize = 64;
@@ -90,7 +89,7 @@ impl BrokerWatch {
         published: watch::Receiver<PublishedImage>,
         setting: (NodeId, FastFencing),
     ) -> BrokerWatch {
-        let names = Resolver::new(LOOK_UPS_MAX);
+        let names = Resolver::for_brokers(ask_system);
         let places = || Arc::new(Semaphore::new(CONNECTIONS_MAX));
         let (finding, checking) = (places(), places());
         BrokerWatch {

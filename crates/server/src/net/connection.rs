@@ -99,6 +99,9 @@ async fn handle_connection(
         share: None,
         place,
     };
+    if connection.authentication.principal().is_none() {
+        connection.reader.expect_login();
+    }
     connection.count_for_principal();
     let queue = connection.queue(None);
     connection.stream.queue_reads(&queue);

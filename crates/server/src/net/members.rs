@@ -7,7 +7,7 @@
 use super::address_book::AddressBook;
 pub use super::address_book::Addresses;
 use super::memory::{Account, Holder, Level, Payer, Trust};
-use super::resolver::Resolver;
+use super::resolver::{OF_DOMAIN_MAX, Resolver};
 use crate::driver::core::PublishedImage;
 use crate::driver::lanes::Lane;
 use crate::driver::meter::CoreView;
@@ -19,6 +19,7 @@ use quorate_controller::{
 use quorate_metadata::Broker;
 use quorate_protocol::ControllerRequest;
 use quorate_raft::ReplicaStatus;
+use quorate_security::names::ask_system;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -31,7 +32,7 @@ const LOOK_UP_INTERVAL: Duration = Duration::from_secs(10);
 /// The timeout for one DNS lookup.
 const LOOK_UP_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of concurrent DNS lookups.
-const LOOK_UPS_MAX: usize = 16;
+const LOOK_UPS_MAX: usize = OF_DOMAIN_MAX;
 
 /// A controller calls the others with this and its node id as its client id.
 pub const CLIENT_ID_PREFIX: &str = "quorate-";
@@ -84,7 +85,7 @@ impl Members {
         // Any client that can register a broker can register unknown host names. So lookups for voters do not wait
         // for those for brokers.
         let voters = look_up_always(peer_names, views, voter_hosts);
-        let brokers = look_up_always(Resolver::new(LOOK_UPS_MAX), published, broker_hosts);
+        let brokers = look_up_always(Resolver::for_brokers(ask_system), published, broker_hosts);
         Members { voters, brokers, rights, authorizer }
     }
 

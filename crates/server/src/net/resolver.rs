@@ -10,6 +10,8 @@ use tokio::sync::watch;
 
 /// How often the log repeats that DNS does not respond.
 const WARN_AGAIN: Duration = Duration::from_secs(30);
+/// Maximum number of concurrent lookups for the listeners of brokers in one domain.
+pub const OF_DOMAIN_MAX: usize = 16;
 
 /// Resolves host names. Cheap to clone.
 #[derive(Clone)]
@@ -39,11 +41,19 @@ impl Resolver {
         running_max: usize,
         look_up: impl Fn(&str) -> io::Result<Vec<IpAddr>> + Send + Sync + 'static,
     ) -> Resolver {
-        Resolver {
-            shared: LookUps::new(running_max, look_up),
-            patience: PATIENCE,
-            warned_at: Arc::default(),
-        }
+        Resolver::of(LookUps::new(running_max, look_up))
+    }
+
+    /// For the listeners of brokers. Those for clients often have names in a zone that controllers cannot ask. Any client that can
+    /// register a broker chooses these names.
+    pub fn for_brokers(
+        look_up: impl Fn(&str) -> io::Result<Vec<IpAddr>> + Send + Sync + 'static,
+    ) -> Resolver {
+        Resolver::of(LookUps::by_domain(4 * OF_DOMAIN_MAX, OF_DOMAIN_MAX, look_up))
+    }
+
+    fn of(shared: Arc<LookUps<Watched>>) -> Resolver {
+        Resolver { shared, patience: PATIENCE, warned_at: Arc::default() }
     }
 
     /// For callers that give up after `timeout`, and still need time to connect to a known address.

@@ -249,3 +249,18 @@ async fn unknown_name_of_one_listener_hides_no_other() {
     assert_eq!(seen.borrow().by_node()[&NodeId(2)], [VOTER].into());
     assert!(done.is_empty(), "the next round tries again");
 }
+
+#[tokio::test]
+async fn zone_that_hangs_hides_no_broker() {
+    let names = Resolver::for_brokers(|name| {
+        if name.ends_with(".external") {
+            std::sync::OnceLock::<()>::new().wait();
+        }
+        Ok(vec![VOTER])
+    });
+    let hosts = |id| [format!("b{id}.external"), format!("b{id}.internal")].into();
+    let brokers = (0..100).map(|id| (NodeId(id), (0, hosts(id)))).collect();
+    let (found, seen) = watch::channel(AddressBook::default());
+    look_up(&names, brokers, &mut BTreeMap::new(), &found).await;
+    assert_eq!(seen.borrow().count_at(VOTER), 100);
+}
