@@ -148,11 +148,10 @@ impl Raft {
     /// from it.
     pub fn observer(&self, id: NodeId) -> Option<ObserverProgress> {
         let RoleState::Leader(state) = &self.role else { return None };
-        let progress = state.observers.with_id(id).map(|it| ObserverProgress {
+        state.observers.newest_with_id(id).map(|it| ObserverProgress {
             knows_committed: it.knows_committed,
             last_fetch: it.last_fetch.map_or(Time::ZERO, |at| at.time),
-        });
-        progress.max_by_key(|it| it.last_fetch)
+        })
     }
 
     pub(crate) fn become_leader(&mut self, cx: &mut Cx, granting: Vec<NodeId>) {

@@ -19,6 +19,8 @@ const OBSERVERS_MAX: usize = 10_000;
 pub(crate) struct Observers {
     by_key: BTreeMap<ReplicaKey, (Time, Progress)>,
     by_last_fetch: BTreeSet<(Time, ReplicaKey)>,
+    /// The same for each id, because a sender can give one id any number of directories.
+    by_id: BTreeSet<(NodeId, Time, ReplicaKey)>,
 }
 
 impl Observers {
@@ -35,16 +37,17 @@ impl Observers {
         self.by_key.values().map(|(_, progress)| progress)
     }
 
-    /// The observers with this id. Each has another directory.
-    pub fn with_id(&self, id: NodeId) -> impl Iterator<Item = &Progress> {
-        let from = ReplicaKey { id, directory_id: None };
-        let all = self.by_key.range(from..).take_while(move |(key, _)| key.id == id);
-        all.map(|(_, (_, progress))| progress)
+    /// The observer with this id that fetched last.
+    pub fn newest_with_id(&self, id: NodeId) -> Option<&Progress> {
+        let end = (id, Time::from_nanos(u64::MAX), ReplicaKey { id, directory_id: None });
+        let (.., key) = self.by_id.range(..end).next_back().filter(|it| it.0 == id)?;
+        self.get(*key)
     }
 
     pub fn remove(&mut self, key: ReplicaKey) -> Option<Progress> {
         let (at, progress) = self.by_key.remove(&key)?;
         self.by_last_fetch.remove(&(at, key));
+        self.by_id.remove(&(key.id, at, key));
         Some(progress)
     }
 
@@ -71,6 +74,7 @@ impl Observers {
         let key = progress.key;
         self.remove(key);
         self.by_last_fetch.insert((now, key));
+        self.by_id.insert((key.id, now, key));
         let (_, progress) = self.by_key.entry(key).or_insert((now, progress));
         progress
     }
@@ -83,4 +87,21 @@ impl Observers {
             self.remove(key);
         }
     }
+}
+
+#[cfg(test)]
+#[test]
+fn newest_observer_of_an_id_is_found() {
+    let key = |id, directory| ReplicaKey {
+        id: NodeId(id),
+        directory_id: Some(quorate_base::Uuid::from_u128(directory)),
+    };
+    let mut all = Observers::default();
+    for (ms, key) in (0..).zip([key(7, 1), key(7, 2), key(7, 3), key(7, 2), key(8, 1), key(5, 1)]) {
+        all.fetches(key, Time::from_millis(ms), None);
+    }
+    let newest = |all: &Observers, id| all.newest_with_id(NodeId(id)).map(|it| it.key);
+    assert_eq!([6, 7].map(|id| newest(&all, id)), [None, Some(key(7, 2))]);
+    all.remove(key(7, 2));
+    assert_eq!(newest(&all, 7), Some(key(7, 3)));
 }
