@@ -10,7 +10,7 @@ use quorate_storage::{
     FileDisk, META_PROPERTIES, MetaProperties, PARTITION_METADATA, topic_in_partition_metadata,
 };
 use serde_json::json;
-use std::cell::RefCell;
+use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -35,6 +35,8 @@ struct Listing {
     id: Option<Uuid>,
     /// The topic id of each folder that has one. Kafka sets a folder aside unless it has the right one.
     folders: BTreeMap<String, Uuid>,
+    /// The names of the folders that it has set aside, by topic id and partition.
+    strays: BTreeMap<(Uuid, i32), String>,
 }
 
 impl Listing {
@@ -58,13 +60,29 @@ impl Listing {
             let topic = topic_in_partition_metadata(&text)?.parse().ok()?;
             Some((it.file_name().into_string().ok()?, topic))
         };
-        let folders = entries.filter_map(replica).collect();
-        Some(Listing { device, id, folders })
+        let folders: BTreeMap<String, Uuid> = entries.filter_map(replica).collect();
+        let stray = |(name, topic): (&String, &Uuid)| {
+            Some(((*topic, stray_partition(name)?), name.clone()))
+        };
+        let strays = folders.iter().filter_map(stray).collect();
+        Some(Listing { device, id, folders, strays })
     }
 
     fn lacks(&self, partition: &TopicPartition, topic: Option<Uuid>, directory: Uuid) -> bool {
-        self.id != Some(directory) && self.folders.get(&partition.to_string()) != topic.as_ref()
+        self.folders.get(&partition.to_string()) != topic.as_ref()
+            && (self.id != Some(directory) || self.stray(partition, topic).is_some())
     }
+
+    /// The folder in which Kafka has set this partition aside, because another quorum did not know it.
+    fn stray(&self, partition: &TopicPartition, topic: Option<Uuid>) -> Option<&String> {
+        self.strays.get(&(topic?, partition.partition))
+    }
+}
+
+/// The partition's number in `NAME-PARTITION.ID-stray`. Kafka shortens a long NAME.
+fn stray_partition(folder: &str) -> Option<i32> {
+    let (replica, _) = folder.strip_suffix("-stray")?.rsplit_once('.')?;
+    replica.rsplit_once('-')?.1.parse().ok()
 }
 
 /// Decides whether a broker may start with the disks that it has.
@@ -160,7 +178,16 @@ impl DiskCheck {
         }
         let matters =
             |it: &TopicPartition| wait.accepted.as_ref().is_none_or(|all| !all.contains(it));
-        let is_lost = |it: &TopicPartition, directory| lacks(it, directory) && matters(it);
+        let stray = OnceCell::new();
+        let is_lost = |it: &TopicPartition, directory| {
+            let is_lost = lacks(it, directory) && matters(it);
+            let topic = view.image().topics.by_name(&it.topic).map(|it| it.id);
+            let found = first.iter().flatten().find_map(|listing| listing.stray(it, topic));
+            if let Some(folder) = found.filter(|_| is_lost) {
+                stray.get_or_init(|| folder.clone());
+            }
+            is_lost
+        };
         let hold = hold(view, self.broker, is_settled, is_lost);
         stranded.retain(|it, _| matters(it));
         let why = match hold {
@@ -170,7 +197,7 @@ impl DiskCheck {
         };
         if let Some(why) = why {
             wait.has_reported = true;
-            return Err(why);
+            return Err(stray.get().map(|it| advise_renaming(it)).unwrap_or_default() + &why);
         }
         if wait.accepted.is_some() {
             tracing::warn!(
@@ -262,6 +289,13 @@ impl DiskCheck {
     }
 }
 
+fn advise_renaming(folder: &str) -> String {
+    format!(
+        "the broker has set partitions aside while it ran with other metadata, such as {folder}. Stop this node, rename each such folder \
+         to NAME-PARTITION, and start it again. If other partitions are missing too: "
+    )
+}
+
 fn advise_consent(partition: &TopicPartition, home: &Path) -> String {
     format!(
         "log.dirs lacks a disk with the only replica of partitions such as {partition}. The broker would create them again, without records. \
@@ -274,289 +308,4 @@ fn advise_consent(partition: &TopicPartition, home: &Path) -> String {
 mod search;
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use quorate_metadata::Image;
-    use quorate_protocol::records::{
-        PartitionChangeRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord,
-    };
-
-    const TOPIC: Uuid = Uuid::from_u128(200);
-
-    /// Broker 1 is the last one in sync for three partitions, and has lost the disk of a-1 and a-2.
-    struct Node {
-        home: tempfile::TempDir,
-        image: Image,
-        check: DiskCheck,
-    }
-
-    impl Node {
-        fn new() -> Node {
-            let (home, mut image) = (tempfile::tempdir().unwrap(), Image::empty());
-            let (dir, [kept, lost]) = (home.path().to_owned(), [201, 202].map(Uuid::from_u128));
-            let meta = format!("version=1\nnode.id=1\ncluster.id={TOPIC}\ndirectory.id={kept}");
-            fs::write(dir.join("meta.properties"), meta).unwrap();
-            let topic = TopicRecord { name: "a".into(), topic_id: TOPIC, ..Default::default() };
-            image.apply(&topic.into()).unwrap();
-            for (partition_id, disk) in (0..).zip([kept, lost, lost]) {
-                let partition = PartitionRecord {
-                    topic_id: TOPIC,
-                    partition_id,
-                    replicas: vec![1, 2],
-                    isr: vec![1],
-                    leader: -1,
-                    directories: vec![disk, Uuid::DIR_UNASSIGNED],
-                    ..Default::default()
-                };
-                image.apply(&partition.into()).unwrap();
-            }
-            let node =
-                Node { home, image, check: DiskCheck::new(NodeId(1), vec![dir.clone()], dir) };
-            // A restore has brought a-0 back, so that one has no folder either.
-            node.rescue("a-2");
-            node
-        }
-
-        fn path(&self, name: &str) -> PathBuf {
-            self.home.path().join(name)
-        }
-
-        fn rescue(&self, folder: &str) {
-            fs::create_dir(self.path(folder)).unwrap();
-            fs::write(
-                self.path(folder).join(PARTITION_METADATA),
-                format!("version: 0\ntopic_id: {TOPIC}\n"),
-            )
-            .unwrap();
-        }
-
-        fn change(&mut self, partition_id: i32, isr: &[i32], elr: &[i32]) {
-            let change = PartitionChangeRecord {
-                topic_id: TOPIC,
-                partition_id,
-                leader: isr.first().copied().unwrap_or(-1),
-                isr: Some(isr.to_vec()),
-                eligible_leader_replicas: Some(elr.to_vec()),
-                ..Default::default()
-            };
-            self.image.apply(&change.into()).unwrap();
-        }
-
-        fn start(&self) -> Result<(), String> {
-            self.check.prepare_start(&ClusterView::new(&self.image, &Default::default()), true)
-        }
-    }
-
-    #[test]
-    fn only_partitions_of_the_lost_disk_need_an_election() {
-        let mut node = Node::new();
-        fs::write(node.path(ACCEPT_LOSS), "a-1").unwrap();
-        assert!(node.start().is_err() && node.start().is_err(), "a forgotten file counts");
-        let list: serde_json::Value =
-            serde_json::from_slice(&fs::read(node.path(ELECTIONS)).unwrap()).unwrap();
-        assert_eq!(list, json!({"partitions": [{"topic": "a", "partition": 1}]}));
-        fs::write(node.path(ACCEPT_LOSS), "a-1").unwrap();
-        assert!(node.start().is_ok() && node.start().is_err());
-
-        // The other complete replica may be on a lost disk too.
-        node.change(1, &[], &[1, 2]);
-        let why = node.start().unwrap_err();
-        assert!(why.contains("start broker 2") && why.contains(ELECTIONS), "{why}");
-    }
-
-    #[test]
-    fn last_leader_must_return_before_the_replicas_are_compared() {
-        let mut node = Node::new();
-        node.change(1, &[], &[1]);
-        let last_known_elr = Some(vec![2]);
-        let last = PartitionChangeRecord {
-            topic_id: TOPIC,
-            partition_id: 1,
-            last_known_elr,
-            ..Default::default()
-        };
-        node.image.apply(&last.into()).unwrap();
-        for (fenced, advice) in
-            [(true, "start broker 2"), (false, "for good, elect other replicas")]
-        {
-            let log_dirs = vec![Uuid::from_u128(203)];
-            node.image
-                .apply(
-                    &RegisterBrokerRecord { broker_id: 2, fenced, log_dirs, ..Default::default() }
-                        .into(),
-                )
-                .unwrap();
-            let why = node.start().unwrap_err();
-            assert!(why.contains(advice) && why.contains("quorate elect"), "{why}");
-        }
-        // It may have returned with an empty disk, so no consent lets it take over.
-        fs::write(node.path(ACCEPT_LOSS), "a-1").unwrap();
-        assert!(node.start().is_err());
-    }
-
-    #[test]
-    fn loss_of_an_only_replica_needs_consent() {
-        let mut node = Node::new();
-        node.change(1, &[2], &[]);
-        let partition = PartitionRecord {
-            topic_id: TOPIC,
-            partition_id: 3,
-            replicas: vec![1],
-            isr: vec![1],
-            leader: -1,
-            directories: vec![Uuid::from_u128(202)],
-            ..Default::default()
-        };
-        node.image.apply(&partition.into()).unwrap();
-        // Its session from before the power cut has not ended.
-        let own = RegisterBrokerRecord { broker_id: 1, fenced: false, ..Default::default() };
-        node.image.apply(&own.into()).unwrap();
-        assert!(
-            node.start().is_err_and(|it| it.contains("only replica of partitions such as a-3"))
-        );
-        fs::write(node.path(ACCEPT_LOSS), "").unwrap();
-        assert!(node.start().is_ok());
-    }
-
-    #[test]
-    fn copy_that_begins_during_the_wait_does_not_end_it() {
-        let mut node = Node::new();
-        node.check.watch();
-        node.rescue("a-1");
-        assert!(node.start().is_err() && node.start().is_err());
-        node.change(1, &[2], &[]);
-        assert!(node.start().is_ok());
-    }
-
-    #[test]
-    fn copy_does_not_count_after_a_directory_was_unreadable() {
-        let node = Node::new();
-        let file = node.path("meta.properties");
-        let content = fs::read(&file).unwrap();
-        fs::remove_file(&file).and_then(|()| fs::create_dir(&file)).unwrap();
-        node.check.watch();
-        fs::remove_dir(&file).and_then(|()| fs::write(&file, content)).unwrap();
-        node.check.watch();
-        node.rescue("a-1");
-        assert!(node.start().is_err());
-    }
-
-    #[test]
-    fn accepted_loss_erases_no_running_replica() {
-        let mut node = Node::new();
-        let other = RegisterBrokerRecord { broker_id: 2, fenced: false, ..Default::default() };
-        node.image.apply(&other.into()).unwrap();
-        assert!(node.start().is_err());
-        fs::write(node.path(ACCEPT_LOSS), "a-1").unwrap();
-        assert!(
-            node.start().is_err_and(|it| it.contains("does not count") && it.contains(ELECTIONS))
-        );
-    }
-
-    #[test]
-    fn accepted_loss_erases_no_replica_that_stops_later() {
-        let mut node = Node::new();
-        let other =
-            |fenced| RegisterBrokerRecord { broker_id: 2, fenced, ..Default::default() }.into();
-        fs::remove_dir_all(node.path("a-2")).unwrap();
-        assert!(node.start().is_err());
-        fs::write(node.path(ACCEPT_LOSS), "a-1").unwrap();
-        assert!(node.start().is_err());
-        node.image.apply(&other(false)).unwrap();
-        assert!(node.start().is_err());
-        node.image.apply(&other(true)).unwrap();
-        fs::write(node.path(ACCEPT_LOSS), "a-2").unwrap();
-        assert!(node.start().is_err());
-        fs::write(node.path(ACCEPT_LOSS), "a-1").unwrap();
-        assert!(node.start().is_ok());
-    }
-
-    #[test]
-    fn consent_covers_only_the_partitions_that_it_lists() {
-        let node = Node::new();
-        fs::remove_dir_all(node.path("a-2")).unwrap();
-        assert!(node.start().is_err_and(|it| it.contains("lists 2 partition(s)")));
-        fs::write(node.path(ACCEPT_LOSS), "\n").unwrap();
-        assert!(node.start().is_err_and(|it| it.contains("lists 2 partition(s)")));
-        fs::write(node.path(ACCEPT_LOSS), "a-2 and any text\n").unwrap();
-        assert!(node.start().is_err());
-        let left = fs::read_to_string(node.path(LOST_PARTITIONS)).unwrap();
-        assert_eq!(left, "a-1 has other replicas on brokers [2]\n");
-        fs::write(node.path(ACCEPT_LOSS), left).unwrap();
-        assert!(node.start().is_ok());
-    }
-
-    #[test]
-    fn folder_of_a_former_topic_is_no_replica() {
-        for (id, starts) in [(TOPIC, true), (Uuid::from_u128(9), false)] {
-            let node = Node::new();
-            node.rescue("a-1");
-            fs::write(
-                node.path("a-1").join(PARTITION_METADATA),
-                format!("version: 0\ntopic_id: {id}"),
-            )
-            .unwrap();
-            assert_eq!(node.start().is_ok(), starts);
-        }
-    }
-
-    #[test]
-    fn file_that_only_java_reads_is_no_failed_disk() {
-        let mut node = Node::new();
-        node.rescue("second");
-        fs::write(node.path("second").join(META_PROPERTIES), b"# caf\xe9\nversion=1").unwrap();
-        node.check.dirs.push(node.path("second"));
-        assert!(node.start().is_err());
-    }
-
-    #[test]
-    fn unreadable_first_directory_holds_the_broker() {
-        let node = Node::new();
-        let _ = fs::remove_file(node.path(META_PROPERTIES));
-        fs::create_dir(node.path(META_PROPERTIES)).unwrap();
-        assert!(node.start().unwrap_err().contains("cannot be read"));
-    }
-
-    #[test]
-    fn late_mount_counts_only_for_its_own_directory() {
-        for (mounted, starts) in [(0, true), (1, false)] {
-            let mut node = Node::new();
-            node.check.dirs.push(node.path("second"));
-            node.check.watch();
-            node.rescue("a-1");
-            node.check.wait.borrow_mut().first[mounted].as_mut().unwrap().device = None;
-            assert_eq!(node.start().is_ok(), starts);
-        }
-    }
-
-    #[test]
-    fn copy_to_a_directory_that_was_emptied_does_not_count() {
-        let node = Node::new();
-        node.rescue("a-1");
-        node.check.watch();
-        let (dir, old) = (node.home.path(), node.home.path().with_extension("old"));
-        fs::rename(dir, &old).unwrap();
-        node.check.watch();
-        fs::rename(&old, dir).unwrap();
-        assert!(node.start().is_err());
-    }
-
-    #[test]
-    fn broker_stays_eligible_while_a_partition_waits_for_it() {
-        let mut node = Node::new();
-        fs::write(node.path(CLEAN_SHUTDOWN), "").unwrap();
-        node.change(0, &[], &[1]);
-        node.change(1, &[2], &[1]);
-        assert!(node.start().is_ok() && node.path(CLEAN_SHUTDOWN).exists());
-    }
-
-    #[test]
-    fn eligible_broker_without_its_replica_starts_as_after_a_crash() {
-        let mut node = Node::new();
-        fs::write(node.path(CLEAN_SHUTDOWN), "").unwrap();
-        for (elr, is_clean) in [(&[][..], true), (&[1], false), (&[1], false)] {
-            node.change(1, &[2], elr);
-            assert_eq!((node.start(), node.path(CLEAN_SHUTDOWN).exists()), (Ok(()), is_clean));
-        }
-    }
-}
+mod tests;
