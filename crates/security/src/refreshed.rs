@@ -79,13 +79,18 @@ impl<T: Send + Sync + 'static> Refreshed<T> {
 
     /// The newest value. Waits for the end of the first fetch, but at most for `patience`.
     pub fn wait(&self, patience: Duration) -> Result<Arc<T>, String> {
-        let running = |state: &mut State<T>| state.value.is_none() && state.failure.is_none();
+        let running = |state: &mut State<T>| state.is_first_fetch();
         let (state, _) = self
             .shared
             .changed
             .wait_timeout_while(self.shared.lock(), patience, running)
             .unwrap_or_else(PoisonError::into_inner);
         state.answer()
+    }
+
+    /// Whether the first fetch has not ended yet.
+    pub fn is_first_fetch(&self) -> bool {
+        self.shared.lock().is_first_fetch()
     }
 
     /// Why the last fetch failed, if it did, or if it does not end.
@@ -125,6 +130,10 @@ impl FileCheck {
 }
 
 impl<T> State<T> {
+    fn is_first_fetch(&self) -> bool {
+        self.value.is_none() && self.failure.is_none()
+    }
+
     fn failure_at(&self, now: Instant) -> Option<String> {
         let hangs =
             self.fetching_since.is_some_and(|it| now.saturating_duration_since(it) > FETCH_MAX);

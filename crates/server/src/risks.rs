@@ -4,6 +4,7 @@
 
 use crate::driver::meter::CoreView;
 use crate::http::state::HttpState;
+use crate::net::first_tickets;
 use crate::node_config::{authorizer_config, own_login};
 use crate::telemetry::{DiskJobs, REPORT_AGAIN};
 use quorate_base::{Incident, NodeId, Time, utc_text};
@@ -43,6 +44,8 @@ pub struct Risks {
     subject_claim: String,
     /// The hosts of the controllers in the file.
     hosts: Vec<String>,
+    /// The name of the listener at which controllers call each other.
+    listener: String,
     login: Arc<ClientSecurity>,
     /// This node, and the result of [`store_settings`].
     stores: Option<(NodeId, BTreeMap<String, String>)>,
@@ -67,6 +70,7 @@ impl Risks {
             certificate_user: certificate_user(config),
             subject_claim: sasl.map(|it| it.oauth.subject_claim.clone()).unwrap_or_default(),
             hosts,
+            listener: config.controller_listener_names.first().cloned().unwrap_or_default(),
             login,
             stores: Some((config.node_id, store_settings(config))),
             shared_settings: shared_settings(config),
@@ -191,6 +195,7 @@ impl Risks {
         let snapshot = hanging_snapshot(&telemetry.snapshot_writes, state.now().time);
         found.extend(snapshot.map(|it| (Incident::SnapshotFails, it)));
         let Some(view) = state.view() else { return found };
+        first_tickets::prepare(&self.login, &view.node.quorum.voters, &self.listener);
         found.extend(self.not_renewed(&view).map(|it| (Incident::LoginRefused, it)));
         let namesake =
             broker_with_own_id(state.identity.node_id, &image).filter(|_| view.caught_up.is_some());

@@ -65,6 +65,11 @@ impl TicketSource {
         self.ticket(host, PATIENCE)
     }
 
+    /// Whether the first fetch for this host still runs. The first call starts it.
+    pub fn is_first_fetch(&self, host: &str) -> bool {
+        self.refreshed(host).is_ok_and(|it| it.is_first_fetch())
+    }
+
     /// The host rejected its ticket, perhaps because it has a new key. The ticket is replaced soon.
     pub fn is_rejected(&self, host: &str) {
         if let Ok(ticket) = self.refreshed(host) {

@@ -18,6 +18,11 @@ use tokio::time::{Instant, sleep, timeout};
 /// 50). If the queue is full, new clients retry after a second, and one of them may be another controller.
 const BACKLOG_MIN: u32 = 1024;
 
+/// The system drops a connection whose client takes no bytes for this long. Otherwise a closed socket keeps its unread responses for
+/// as long as the client likes, outside every budget.
+#[cfg(target_os = "linux")]
+const UNSENT_MAX: Duration = Duration::from_secs(30);
+
 /// After this time without a response from DNS, a start logs what it waits for.
 const DNS_PATIENCE: Duration = Duration::from_secs(2);
 /// After this time, it gives up.
@@ -119,6 +124,8 @@ fn open(address: SocketAddr, sizes: SocketSizes) -> io::Result<TcpListener> {
     // Accepted sockets inherit these. Without them, the system buffers megabytes for each, which count towards a container's limit.
     sizes.receive_buffer.map(|bytes| socket.set_recv_buffer_size(bytes)).transpose()?;
     sizes.send_buffer.map(|bytes| socket.set_send_buffer_size(bytes)).transpose()?;
+    #[cfg(target_os = "linux")]
+    socket2::SockRef::from(&socket).set_tcp_user_timeout(Some(UNSENT_MAX))?;
     socket.bind(address)?;
     socket.listen(u32::try_from(sizes.backlog).unwrap_or(0).max(BACKLOG_MIN))
 }
@@ -183,6 +190,15 @@ async fn accepted_sockets_have_limited_buffers() {
     // Linux doubles a size that was set, and does not change it afterwards.
     assert_eq!(accepted.recv_buffer_size().unwrap(), 100_000);
     assert_eq!(accepted.send_buffer_size().unwrap(), 120_000);
+}
+
+#[cfg(all(test, target_os = "linux"))]
+#[tokio::test]
+async fn accepted_sockets_give_up_unsent_bytes() {
+    let listener = open(SocketAddr::from(([127, 0, 0, 1], 0)), crate::http::SOCKET_SIZES).unwrap();
+    let _client = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+    let (accepted, _) = listener.accept().await.unwrap();
+    assert_eq!(socket2::SockRef::from(&accepted).tcp_user_timeout().unwrap(), Some(UNSENT_MAX));
 }
 
 #[cfg(test)]

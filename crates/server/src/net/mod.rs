@@ -12,6 +12,7 @@ pub mod credentials;
 pub mod crowd;
 mod dial;
 pub mod envelope;
+pub(crate) mod first_tickets;
 pub mod frame;
 mod host_names;
 mod keepalive;

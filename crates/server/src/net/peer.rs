@@ -51,6 +51,8 @@ const RESPONSE_BYTES_MAX: usize = 4 * MAX_BATCH_BYTES;
 const RESPONSE_TIME_MAX: Duration = Duration::from_secs(30);
 /// How long the TLS handshake and the login may take.
 const LOGIN_TIME_MAX: Duration = Duration::from_secs(10);
+/// How long a new connection waits for the first Kerberos ticket for its host.
+const FIRST_TICKET_MAX: Duration = Duration::from_secs(1);
 /// How often the core thread is told that a response is arriving.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum number of concurrent DNS lookups. It is higher than the number of voters.
@@ -471,6 +473,7 @@ impl Shared {
             Ok(Err(source)) => return Err(ClientError::Connect { address, source }.into()),
             Err(late) => return Err(Failed::new(RpcFailure::Timeout, late)),
         };
+        super::first_tickets::wait(&self.options.security, &to.host, FIRST_TICKET_MAX).await;
         self.log_in(stream, reached, &address).await
     }
 
