@@ -97,6 +97,19 @@ pub fn newer_log_of_broker(config: &StorageConfig, kept: OffsetAndEpoch) -> Opti
     ))
 }
 
+/// Refuses a restore next to a broker's log on which the node would not start. Kafka would ignore the restored directory.
+pub fn check_restore(node: &CombinedNode) -> Result<(), Failure> {
+    check_places(node)?;
+    node.broker_dirs.iter().try_for_each(|dir| check_log(node, dir)).map_err(|it| Failure {
+        message: format!(
+            "{}.\nTo restore all the same, move that {METADATA_DIR} to a folder outside log.dirs, copy meta.properties there too, and \
+             name the folder with --broker-dir. Then start the node with Quorate: Kafka ignores the restored directory",
+            it.message
+        ),
+        ..it
+    })
+}
+
 /// Refuses while the broker runs. It can outlive a killed controller by minutes.
 pub fn check_broker_is_stopped(node: &CombinedNode) -> Result<(), Failure> {
     let dir = &node.broker_dirs[0];

@@ -144,6 +144,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
             initial_voters(parsed, config).map(|it| voter_ids(&it, config)).unwrap_or_default();
         restored.consequences.unclean_topics =
             stale_brokers::unclean_topics(&restored.image, Some(file), &voters)?;
+        brokers::warn_of_shared_ids(&restored.image, &voters);
     }
     let checksum = |voters: &InitialVoters, config: &StorageConfig| {
         is_new.clone()?;
@@ -331,6 +332,7 @@ fn same_checksum(parsed: &Parsed, checksum: String) -> Result<String, Failure> {
 fn voter_ids(voters: &InitialVoters, config: &StorageConfig) -> Vec<NodeId> {
     match voters {
         InitialVoters::Explicit(all) => all.iter().map(|it| it.key.id).collect(),
+        InitialVoters::Standalone { .. } => vec![config.node_id],
         _ => config.static_voters.iter().map(|it| it.id).collect(),
     }
 }
@@ -540,7 +542,7 @@ fn write(
 
 fn check_directories(config: &StorageConfig) -> Result<(), Failure> {
     crate::log_dirs::check(config)?;
-    config.combined.iter().try_for_each(crate::combined::check_places)?;
+    config.combined.iter().try_for_each(crate::combined::check_restore)?;
     config.combined.iter().try_for_each(crate::combined::check_broker_is_stopped)?;
     for dir in &config.log_dirs {
         if MetaProperties::load(&FileDisk, dir)?.is_some() {

@@ -157,3 +157,11 @@ fn checksum_depends_on_the_restored_metadata() {
     let checksums = |it: &RestoreResult| ["1", "1,2,3"].map(|quorum| it.checksum(quorum));
     assert_ne!(checksums(&one), checksums(&other));
 }
+
+#[test]
+fn voter_with_the_id_of_a_broker_gets_a_warning() {
+    let (old, from) = backed_up();
+    let (broker, _) = old.stop();
+    restore(&from, &Node::dynamic(11), &[&broker.dir()])
+        .assert_out(0, "the voters [11] have the ids");
+}

@@ -48,9 +48,13 @@ fn no_part_of_a_recovery_hides_it() {
                 let reported = dir.committed.and_then(|it| it.last_recovery);
                 assert_eq!(reported, Some(recovery.epoch), "{names:?}");
             }
-            Ok(_) => {}
+            Ok(_) => assert!(!names.contains(&VOTE), "{names:?}"),
             Err(error) => {
-                assert!(matches!(error, StorageError::MixedFiles { .. }), "{names:?}: {error}");
+                let is_mix = matches!(
+                    error,
+                    StorageError::MixedFiles { .. } | StorageError::LogBeforeRecovery { .. }
+                );
+                assert!(is_mix, "{names:?}: {error}");
                 assert!((1..3).contains(&names.len()), "{names:?}: {error}");
             }
         }

@@ -45,6 +45,21 @@ pub enum StorageError {
         /// The contradiction.
         why: String,
     },
+    /// A log from before the recovery that has written the other files.
+    #[error(
+        "the log in {} has epoch {found}, but `quorate recover` or `quorate restore` has written quorate.vote there with epoch {saved}. \
+         To go back, also move quorate.vote and quorate.committed away, and copy those of the older directory, if it has them. To go \
+         on with the result, copy all of it: __cluster_metadata-0 and these two files",
+        dir.display()
+    )]
+    LogBeforeRecovery {
+        /// The log directory.
+        dir: PathBuf,
+        /// The epoch in `quorate.vote`.
+        saved: Epoch,
+        /// The epoch in `quorum-state`.
+        found: Epoch,
+    },
     /// A log with a far later epoch than all other files.
     #[error(
         "the log in {} has epoch {found}, but other files there have only epoch {saved}. The result of `quorate recover` or \
@@ -343,6 +358,7 @@ impl StorageError {
             StorageError::Corrupt { .. }
             | StorageError::Inconsistent { .. }
             | StorageError::MixedFiles { .. }
+            | StorageError::LogBeforeRecovery { .. }
             | StorageError::SharedLog { .. }
             | StorageError::BadFile { .. }
             | StorageError::UnexpectedMetadataLog { .. }

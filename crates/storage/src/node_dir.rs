@@ -1,6 +1,8 @@
 //! Opens a node's metadata directory: all disk work of a start, in one call.
 
-use crate::after_kafka::{forget_outdated, has_kafka_run, remove_time_indexes};
+use crate::after_kafka::{
+    forget_outdated, has_kafka_filled_new_disk, has_kafka_run, remove_time_indexes,
+};
 use crate::bootstrap::{BootstrapRecords, load_bootstrap};
 use crate::committed::CommittedStore;
 use crate::disk::{Disk, DiskLock, remove_if_there};
@@ -122,6 +124,9 @@ pub fn open_node_dir(
         // That vote is as old as the mark.
         remove_if_there(disk.as_ref(), &root.join(VOTE))?;
     }
+    if has_kafka_filled_new_disk(disk.as_ref(), root)? {
+        remove_if_there(disk.as_ref(), &root.join(VOTE))?;
+    }
     let votes = VoteStore::new(disk.clone(), root, &dir).of_node(config.node_id);
     let saved_election = votes.load()?;
     let no_votes = saved_election.is_none();
@@ -143,6 +148,7 @@ pub fn open_node_dir(
         election.voters_outdated |= mark.vote_limits.voters_outdated;
     }
     let state_epoch = votes.quorum_state_epoch();
+    check_log_is_recovered(root, &election, state_epoch)?;
     if let Some(mark) = mark.as_mut().filter(|_| is_from_kafka) {
         forget_outdated(&mut election, mark, local.id, state_epoch.is_some());
     }
@@ -301,6 +307,25 @@ fn check_not_mixed(
     match saved.zip(found) {
         Some((saved, found)) if found >= saved.saturating_add(RESTORE_EPOCH_GAP) => {
             Err(StorageError::MixedFiles { dir: root.to_owned(), saved, found })
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Fails if only the log's folder was put back after `recover` or `restore`. The node would ask for votes in an epoch that its quorum ignores.
+fn check_log_is_recovered(
+    root: &Path,
+    election: &ElectionState,
+    state_epoch: Option<Epoch>,
+) -> Result<(), StorageError> {
+    let is_from_tool = election.recovered_in.is_some() || election.unused.is_some();
+    match state_epoch.filter(|_| is_from_tool) {
+        Some(found) if election.epoch.saturating_sub(found) >= RESTORE_EPOCH_GAP => {
+            Err(StorageError::LogBeforeRecovery {
+                dir: root.to_owned(),
+                saved: election.epoch,
+                found,
+            })
         }
         _ => Ok(()),
     }

@@ -158,3 +158,44 @@ fn recovered_vote_needs_its_own_mark() {
         );
     }
 }
+
+/// The operator undoes a recovery, but puts back only the log's folder. Kafka may have run on that since.
+#[test]
+fn log_from_before_a_recovery_needs_its_old_vote() {
+    for has_kafka_run in [false, true] {
+        let disk = handed_back(ElectionState::default());
+        let NodeDir { votes, committed_store, log_end, .. } = open(&disk, 1).unwrap();
+        let old_state = text(&disk, QUORUM_STATE);
+        let state =
+            ElectionState { epoch: 20_000, recovered_in: Some(20_000), ..Default::default() };
+        votes.save(&state, QuorumStateVersion::V0).unwrap();
+        committed_store
+            .save(CommittedMark { last_recovery: Some(20_000), ..log_end.into() })
+            .unwrap();
+        write(&disk, QUORUM_STATE, &old_state);
+        if has_kafka_run {
+            write(&disk, TIME_INDEX, "");
+        }
+        let opened = open(&disk, 1).map(drop);
+        assert!(matches!(opened, Err(StorageError::LogBeforeRecovery { .. })), "{opened:?}");
+    }
+}
+
+/// `replace-controller` has formatted the directory, and Kafka has run on it.
+#[test]
+fn new_disk_that_kafka_has_filled_votes() {
+    for has_records in [true, false] {
+        let disk = load_fixture("4.3.0/controller-1");
+        let marked = disk.fork();
+        let state = ElectionState { recovering: true, ..Default::default() };
+        open(&marked, 1).unwrap().votes.save(&state, QuorumStateVersion::V0).unwrap();
+        write(&disk, "/quorate.vote", &text(&marked, "/quorate.vote"));
+        write(&disk, TIME_INDEX, "");
+        if !has_records {
+            write(&disk, "/__cluster_metadata-0/00000000000000000000.log", "");
+        }
+        for _ in 0..2 {
+            assert_eq!(open(&disk, 1).unwrap().election.recovering, !has_records);
+        }
+    }
+}

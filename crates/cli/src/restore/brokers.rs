@@ -4,6 +4,7 @@
 use crate::args::Parsed;
 use crate::failure::Failure;
 use crate::stale_brokers;
+use quorate_base::NodeId;
 use quorate_inspect::recover::was_recovered_since;
 use quorate_inspect::{
     ImageAt, InspectOptions, Inspection, LogState, Relation, compare_logs, inspect,
@@ -137,4 +138,15 @@ pub fn check_places_are_known(
          {remedy}. If no broker has newer metadata, add --accept-loss. Name brokers that have lost a disk with --stale-brokers"
     );
     Err(Failure { message, exit_code: 3 })
+}
+
+/// Warns of voters that have the id of a broker. Only Kafka's combined nodes work with that.
+pub fn warn_of_shared_ids(image: &Image, voters: &[NodeId]) {
+    let shared = Vec::from_iter(voters.iter().filter(|it| image.cluster.broker(**it).is_some()));
+    if !shared.is_empty() {
+        outln!(
+            "WARNING: the voters {shared:?} have the ids of brokers in the backup. Such a broker exits at each start, unless Kafka runs \
+             both in one process. For controllers of their own, restore with other ids.\n"
+        );
+    }
 }

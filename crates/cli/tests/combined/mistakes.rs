@@ -255,6 +255,19 @@ fn repairs_put_no_metadata_outside_the_volume() {
 }
 
 #[test]
+fn restore_refuses_the_directory_of_kafkas_combined_node() {
+    let node = Combined::formatted();
+    let (file, to) = (node.path("node"), node.path("backup"));
+    node.run(|| says(quorate(&["backup", "-b", &node.address, "--to", &to, "--once"]), 0, ""));
+    node.shell("rm -r data data-controller");
+    node.configure(&format!("{ONLY_CONTROLLER}\nlog.dirs=~/data"));
+    says(node.format(&["--standalone", "--no-probe"]), 0, "");
+    node.configure("");
+    let restore = ["restore", "--from", &to, "-c", &file, "--standalone", "--no-probe"];
+    says(quorate(&restore), 3, "Kafka ignores the restored directory");
+}
+
+#[test]
 fn comparison_of_the_logs_keeps_the_lock() {
     let node = Combined::formatted();
     node.run(|| ());
