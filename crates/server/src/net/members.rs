@@ -129,8 +129,13 @@ impl Members {
         }
     }
 
-    /// Who the memory of a response is counted for. Only what nodes send on their own uses the memory reserved for them.
+    /// Who the memory of a response is counted for. Only what nodes read uses the memory reserved for them.
     pub fn reader(&self, request: &ControllerRequest, context: &RequestContext) -> Account {
+        // Without memory, the connection is closed. A broker has only one for all its clients, and would repeat the request for ever.
+        let forwarder = context.envelope_sender.as_ref();
+        if let Some(broker) = forwarder.filter(|it| self.is_node(&it.principal, it.address)) {
+            return Account { level: Level::Broker, payer: Payer::Address(broker.address) };
+        }
         let (principal, address) = context.charged_to();
         let named = match request {
             ControllerRequest::Fetch(it) => Some(it.fetching_replica()),
@@ -146,14 +151,19 @@ impl Members {
         }
         let is_report = context.envelope_sender.is_none()
             && cluster_operation(request) == Some(Operation::ClusterAction);
-        let acts_for_cluster = self.acts_for_cluster(principal, address);
-        let is_node = || self.has(address) && self.may_replicate(principal, address);
-        if (named.is_some() || is_report) && (acts_for_cluster || is_node()) {
+        if (named.is_some() || is_report) && self.is_node(principal, address) {
             return Account { level: Level::Broker, ..account };
         }
-        let is_shared = acts_for_cluster || *principal == Principal::anonymous();
+        let is_shared =
+            self.acts_for_cluster(principal, address) || *principal == Principal::anonymous();
         let payer = if is_shared { account.payer } else { Payer::user(principal) };
         Account { level: account.level.min(Level::Known), payer }
+    }
+
+    /// Whether the login or the address shows that this client is a broker or a controller.
+    fn is_node(&self, principal: &Principal, address: IpAddr) -> bool {
+        self.acts_for_cluster(principal, address)
+            || self.has(address) && self.may_replicate(principal, address)
     }
 
     /// Where a request waits for the core thread. A user who will be refused takes no place of the cluster's nodes.

@@ -113,7 +113,11 @@ impl Ledger {
     /// How much an account can still take.
     pub(super) fn free(&self, account: Account) -> usize {
         let left = |level: Level| {
-            let held: usize = self.by_level[..=level as usize].iter().sum();
+            // One response of each level may exceed its limit. That takes nothing from the levels above.
+            let add = |held: usize, it: &Level| {
+                (held + self.by_level[*it as usize]).min(it.part_of(self.max_bytes))
+            };
+            let held = Level::ALL[..=level as usize].iter().fold(0, add);
             level.part_of(self.max_bytes).saturating_sub(held)
         };
         let levels = Level::ALL.into_iter().filter(|it| *it >= account.level);
@@ -165,6 +169,13 @@ mod tests {
         let taken: [usize; 4] = Level::ALL.map(all);
         assert_eq!(taken, [400, 200, 100, 100]);
         assert_eq!((ledger.held(), ledger.free(holder(Level::Quorum, 99))), (800, 0));
+    }
+
+    #[test]
+    fn excess_of_one_level_takes_nothing_from_those_above() {
+        let mut ledger = Ledger::new(800);
+        ledger.add(holder(Level::Known, 1), 900);
+        assert_eq!(Level::ALL.map(|it| ledger.free(holder(it, 2))), [0, 0, 100, 200]);
     }
 
     #[test]

@@ -264,3 +264,26 @@ async fn zone_that_hangs_hides_no_broker() {
     look_up(&names, brokers, &mut BTreeMap::new(), &found).await;
     assert_eq!(seen.borrow().count_at(VOTER), 100);
 }
+
+#[test]
+fn forwarded_response_uses_the_memory_of_its_broker() {
+    let rules =
+        AuthorizerConfig { super_users: vec![Principal::user("node")], ..Default::default() };
+    let members = Members::fixed(Addresses::new()).secured(rules);
+    let request = quorate_protocol::messages::CreateTopicsRequest::default().into();
+    let through = |sender| {
+        let (principal, address) = (Principal::user(sender), VOTER);
+        let sender = quorate_controller::EnvelopeSender {
+            is_believed: false,
+            principal,
+            address,
+            node_id: None,
+        };
+        let mut context =
+            RequestContext { envelope_sender: Some(sender), ..from(ELSEWHERE, "eve") };
+        members.check_sender(&mut context);
+        members.reader(&request, &context)
+    };
+    assert_eq!(through("node"), Account { level: Level::Broker, payer: Payer::Address(VOTER) });
+    assert_eq!(through("eve"), members.reader(&request, &from(ELSEWHERE, "eve")));
+}
