@@ -177,9 +177,17 @@ fn check_log(node: &CombinedNode, dir: &Path) -> Result<(), Failure> {
         )));
     }
     if dir != node.controller_dir && dir != node.broker_dirs[0] {
-        return Err(refused(format!(
-            "{shown} has the broker's copy of the metadata log, so it must be the first of log.dirs. Put new directories last"
-        )));
+        let first = &node.broker_dirs[0];
+        return Err(refused(match first.join(METADATA_DIR).exists() {
+            true => format!(
+                "{} and {shown} both have a broker's copy of the metadata log. The broker has probably run without one of them. Move the \
+                 {METADATA_DIR} of {shown} out of log.dirs. Kafka also refuses to start while both have a folder of the same partition",
+                first.display()
+            ),
+            false => format!(
+                "{shown} has the broker's copy of the metadata log, so it must be the first of log.dirs. Put new directories last"
+            ),
+        }));
     }
     Ok(())
 }

@@ -9,6 +9,7 @@ use crate::quorum::{connection, questions, raise, several};
 use clap::Command;
 use quorate_base::NodeId;
 use quorate_client::{DescribedQuorum, Quorum};
+use quorate_config::combined::controller_id;
 use quorate_ops::health::{Health, health, is_stuck, without_leader};
 use quorate_ops::names::printable;
 use quorate_ops::report::{NoReport, NodeReport};
@@ -172,6 +173,14 @@ fn parse_wanted(text: &str) -> Result<(NodeId, Program), Failure> {
 
 /// Why a node is not in the awaited state yet.
 fn what_is_missing(observed: &ObservedQuorum, id: NodeId, program: Program) -> Option<String> {
+    let own_controller = controller_id(id).filter(|it| observed.replica(*it).is_some());
+    let may_be_broker =
+        !observed.voters.contains_key(&id) && observed.program(id) == Program::Unknown;
+    if let Some(controller) = own_controller.filter(|_| may_be_broker) {
+        return Some(format!(
+            "node {id} is not known as a controller. If it is the broker of a combined node, wait for {controller}"
+        ));
+    }
     let Some(replica) = observed.replica(id) else {
         return Some(format!("node {id} is unknown to the quorum"));
     };

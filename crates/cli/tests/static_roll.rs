@@ -303,9 +303,11 @@ fn endpoint_calls_only_voters() {
         listeners: vec![listener],
         ..Default::default()
     };
-    let leader = all.iter().find(|it| it.id == all[0].leader()).expect("a voter");
-    let mut connection = Connection::connect(&leader.address, Options::default()).expect("it runs");
-    assert_eq!(connection.call(request).expect("a response").error_code, 0);
+    let accepts = |it: &&Controller| {
+        let mut connection = Connection::connect(&it.address, Options::default()).expect("it runs");
+        connection.call(request.clone()).expect("a response").error_code == 0
+    };
+    let leader = wait_for("a leader registers it", || all.iter().find(accepts));
     wait_until("yes", || endpoint(&all, "1"), |it| it.0 == 200);
     stranger.set_nonblocking(true).expect("a socket");
     assert!(stranger.accept().is_err(), "the leader has connected");

@@ -147,6 +147,12 @@ impl Inspection {
         self.committed.map_or(snapshot, |it| it.offset.max(snapshot))
     }
 
+    /// The offset in `quorate.committed`, unless Kafka has run since. Then any later record may be committed too.
+    pub(crate) fn current_mark(&self) -> Option<OffsetAndEpoch> {
+        let has_kafka_run = |dir| quorate_storage::has_kafka_run(&FileDisk, dir).unwrap_or(true);
+        self.committed.filter(|_| !self.metadata_dir.as_deref().is_some_and(has_kafka_run))
+    }
+
     /// Whether this node has kept its log against a leader that lacks some of its records.
     pub fn has_refused_leader(&self) -> bool {
         self.refused_epoch.or(self.refused_recovery).is_some()

@@ -667,3 +667,24 @@ fn restored_log_is_not_kept_for_voters_with_another() {
         );
     }
 }
+
+#[test]
+fn mark_from_before_kafka_hides_no_loss() {
+    let golden = KILLED.map(Golden::new);
+    let all: Vec<&Golden> = golden.iter().collect();
+    let segment = quorate_storage::segment_file_name(0);
+    let mut log = fs::read(all[0].dir.join(&segment)).expect("readable");
+    log.truncate(log.len() / 2);
+    fs::write(all[0].dir.join(&segment), log).expect("can be written");
+    run(&plan(&request(&all[..1])).expect("a plan"));
+    let old = CommittedMark::from(OffsetAndEpoch { offset: 1, epoch: 1 });
+    CommittedStore::new(Arc::new(FileDisk), &all[1].root).save(old).expect("can be written");
+    let index = all[1].dir.join(&segment).with_extension("timeindex");
+    fs::write(index, "").expect("can be written");
+    let found = plan(&request(&all[..2])).expect("a plan");
+    assert!(
+        found.may_lose.iter().any(|it| it.contains("may be committed")),
+        "{:?}",
+        found.may_lose
+    );
+}

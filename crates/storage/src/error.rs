@@ -24,7 +24,8 @@ pub enum StorageError {
         "{} is corrupt at byte {position}: {why}. Nothing was changed. If other voters hold the \
          metadata, take this node out of the quorum, move the directory aside, format it and add \
          the node again; if this is the only copy, keep the directory: `quorate fsck` says how to \
-         repair it. `quorate dump` prints what is readable before that byte", file.display()
+         repair it. `quorate dump` prints what is readable before that byte. Do not start Kafka on it: Kafka \
+         may delete all later records", file.display()
     )]
     Corrupt {
         /// The damaged file.

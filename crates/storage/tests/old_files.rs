@@ -33,7 +33,9 @@ fn damage_in_kafkas_records_is_no_torn_end() {
         disk.open_write("/__cluster_metadata-0/00000000000000000000.log".as_ref()).unwrap();
     let size = segment.len().unwrap();
     segment.write_at(&[0xa5; 30], size / 2).unwrap();
-    assert!(matches!(open(&disk, 1), Err(StorageError::Corrupt { .. })));
+    let error = open(&disk, 1).map(drop).unwrap_err();
+    assert!(matches!(error, StorageError::Corrupt { .. }), "{error}");
+    assert!(error.to_string().contains("Do not start Kafka on it"), "{error}");
     assert_eq!(segment.len().unwrap(), size);
 }
 

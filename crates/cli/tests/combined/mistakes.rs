@@ -268,6 +268,22 @@ fn restore_refuses_the_directory_of_kafkas_combined_node() {
 }
 
 #[test]
+fn two_logs_of_the_broker_get_no_advice_about_their_order() {
+    let node = Combined::formatted();
+    node.run(|| ());
+    node.shell("cp -r data/__cl* more");
+    node.configure("log.dirs=~/more,~/data\nmetadata.log.dir=~/data-controller");
+    says(quorate(&["server", &node.path("node")]), 3, "both have a broker's copy");
+}
+
+#[test]
+fn wait_for_the_brokers_id_names_its_controller() {
+    let node = Combined::formatted();
+    let wait = ["status", "-b", &node.address, "--wait-for", "1=quorate", "--timeout-ms", "3000"];
+    node.run(|| says(quorate(&wait), 1, "wait for 10001"));
+}
+
+#[test]
 fn comparison_of_the_logs_keeps_the_lock() {
     let node = Combined::formatted();
     node.run(|| ());

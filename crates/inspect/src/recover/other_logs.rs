@@ -14,7 +14,7 @@ pub(super) fn compare(plan: &mut Plan) {
     let (kept, kept_directory) = (&source.inspection.log, source.directory.clone());
     let (mut refusals, mut losses, mut former_voters) = (Vec::new(), Vec::new(), Vec::new());
     for (index, it) in plan.candidates.iter().enumerate().filter(|(i, _)| *i != plan.source) {
-        let (end, mark) = (it.inspection.log_end(), it.inspection.committed);
+        let (end, mark) = (it.inspection.log_end(), it.inspection.current_mark());
         // A deleted log ended at least where its committed records did.
         let mut reached = mark.map_or(end, |it| it.max(end));
         // This directory may have been part of the recovery, and has not fetched since.

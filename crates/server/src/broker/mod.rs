@@ -1,5 +1,6 @@
 //! A combined node: the controller supervises Kafka's broker. No failure of the broker stops the controller.
 
+mod later_epochs;
 mod new_disk;
 mod process;
 

@@ -1,7 +1,9 @@
 //! Keeps a broker with a new disk from erasing the replicas of others (docs/guide/combined.md, "A broker has a new disk").
 
+use super::later_epochs;
 use quorate_base::{NodeId, Uuid};
 use quorate_controller::cluster_view::ClusterView;
+use quorate_metadata::Image;
 use quorate_ops::last_replicas::{
     Hold, hold, lost_only_replica, should_give_up_eligibility, without_running_replica,
 };
@@ -216,8 +218,18 @@ impl DiskCheck {
                 return Err(format!("{} cannot be deleted: {why}", file.display()));
             }
         }
+        if let Some(warning) = self.later_epoch(view.image(), &now) {
+            tracing::warn!("{warning}");
+        }
         *wait = Wait::default();
         Ok(())
+    }
+
+    fn later_epoch(&self, image: &Image, listings: &[Option<Listing>]) -> Option<String> {
+        self.dirs.iter().zip(listings).find_map(|(dir, listing)| {
+            let mut folders = listing.as_ref()?.folders.iter();
+            folders.find_map(|(folder, topic)| later_epochs::warning(image, dir, folder, *topic))
+        })
     }
 
     fn advise(&self, hold: Hold, stranded: &Stranded, has_consent: bool) -> String {

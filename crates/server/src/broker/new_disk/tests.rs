@@ -1,7 +1,6 @@
 //! When a broker waits for its disks, and what ends the wait.
 
 use super::*;
-use quorate_metadata::Image;
 use quorate_protocol::records::{
     PartitionChangeRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord,
 };
@@ -289,4 +288,15 @@ fn partition_that_was_set_aside_holds_the_broker() {
     node.change(0, &[1], &[]);
     node.rescue("a-0");
     assert_eq!(node.start(), Ok(()), "it has the partition again");
+}
+
+#[test]
+fn leader_epoch_of_a_mistaken_restore_is_found() {
+    let node = Node::new();
+    let is_found = |epoch: i32| {
+        let file = node.path("a-2").join(quorate_storage::EPOCH_CHECKPOINT);
+        fs::write(file, format!("0\n2\n0 0\n{epoch} 100\n")).unwrap();
+        node.check.later_epoch(&node.image, &[Listing::read(node.home.path(), None)]).is_some()
+    };
+    assert_eq!([3, 63_000_000].map(is_found), [false, true]);
 }

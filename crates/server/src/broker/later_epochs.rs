@@ -1,0 +1,24 @@
+//! Finds partitions that the broker has led under a restored or recovered quorum which was given up since. Kafka's followers copy no
+//! batch with a later epoch than their leader's, and log nothing.
+
+use quorate_base::{Epoch, RECOVERY_EPOCH_GAP, Uuid};
+use quorate_metadata::Image;
+use quorate_storage::EPOCH_CHECKPOINT;
+use std::fs;
+use std::path::Path;
+
+/// A warning if this folder of a partition has a far later leader epoch than the quorum. Call it before the broker starts: Kafka
+/// rewrites that file when it leads.
+pub(super) fn warning(image: &Image, dir: &Path, folder: &str, topic: Uuid) -> Option<String> {
+    let current =
+        image.topics.partition(topic, folder.rsplit_once('-')?.1.parse().ok()?)?.leader_epoch();
+    let text = fs::read_to_string(dir.join(folder).join(EPOCH_CHECKPOINT)).ok()?;
+    let last: Epoch = text.lines().last()?.split_once(' ')?.0.parse().ok()?;
+    (last.saturating_sub(current) >= RECOVERY_EPOCH_GAP).then(|| {
+        format!(
+            "partition {folder} has leader epoch {last} on this broker, but {current} in the quorum. The broker has run with a restored or \
+             recovered quorum. Partitions that got records there are no longer replicated, until a recovery raises their epochs. See \
+             \"Brokers have run with the wrong quorum\" in docs/guide/recover.md"
+        )
+    })
+}
