@@ -55,7 +55,11 @@ impl Rejoining {
         if let Some(why) = &found.start_refusal {
             return Ok(Some(format!("is refused by a start ({why})")));
         }
-        if !self.is_known && found.log.voters.is_some() && found.vote.epoch() > self.leader_epoch {
+        // The quorum ignores the requests of a voter that is this far ahead.
+        let is_far_ahead =
+            found.vote.epoch().saturating_sub(self.leader_epoch) >= RECOVERY_EPOCH_GAP;
+        let is_observer = !self.is_known && found.log.voters.is_some();
+        if is_far_ahead || is_observer && found.vote.epoch() > self.leader_epoch {
             return Ok(Some(format!(
                 "has voted in epoch {}, which the quorum has not reached, so its controller acknowledges no records",
                 found.vote.epoch()
@@ -203,6 +207,12 @@ fn log_that_its_controller_keeps_is_set_aside() {
         let damage = crate::Finding { place: crate::Location::of("log"), kind };
         assert!(is_set_aside(true, &|it| it.findings.push(damage.clone())));
     }
+    let vote =
+        quorate_storage::ElectionState { epoch: 3 + RECOVERY_EPOCH_GAP, ..Default::default() };
+    assert!(
+        is_set_aside(true, &|it| it.vote.own = Some(vote.clone())),
+        "only the log was put back"
+    );
     let voted_in = |epoch| {
         let mut found = Inspection::default();
         found.log.voters = Some(crate::voters::VotersAt { offset: None, voters: Vec::new() });

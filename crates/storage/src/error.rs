@@ -49,8 +49,8 @@ pub enum StorageError {
     /// A log from before the recovery that has written the other files.
     #[error(
         "the log in {} has epoch {found}, but `quorate recover` or `quorate restore` has written quorate.vote there with epoch {saved}. \
-         To go back, also move quorate.vote and quorate.committed away, and copy those of the older directory, if it has them. To go \
-         on with the result, copy all of it: __cluster_metadata-0 and these two files",
+         To go back, move this directory away, and copy the whole older one to its place. To go on with the result, copy all of it: \
+         __cluster_metadata-0, quorate.vote and quorate.committed",
         dir.display()
     )]
     LogBeforeRecovery {
@@ -58,7 +58,7 @@ pub enum StorageError {
         dir: PathBuf,
         /// The epoch in `quorate.vote`.
         saved: Epoch,
-        /// The epoch in `quorum-state`.
+        /// The epoch in `quorum-state`, or that of the log.
         found: Epoch,
     },
     /// A log with a far later epoch than all other files.

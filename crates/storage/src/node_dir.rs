@@ -148,7 +148,9 @@ pub fn open_node_dir(
         election.voters_outdated |= mark.vote_limits.voters_outdated;
     }
     let state_epoch = votes.quorum_state_epoch();
-    check_log_is_recovered(root, &election, state_epoch)?;
+    let is_from_tool = election.recovered_in.is_some() || election.unused.is_some();
+    let tools_epoch = is_from_tool.then_some(election.epoch);
+    check_log_is_recovered(root, tools_epoch, state_epoch)?;
     if let Some(mark) = mark.as_mut().filter(|_| is_from_kafka) {
         forget_outdated(&mut election, mark, local.id, state_epoch.is_some());
     }
@@ -194,6 +196,10 @@ pub fn open_node_dir(
     let (mut log, mut recovery) =
         open_log(&disk, &dir, config.log, newest_snapshot, mark.as_ref())?;
     check_not_mixed(root, last_epoch, log.reader().epochs().last_epoch())?;
+    // Some start scripts delete `quorum-state`.
+    let log_epoch =
+        log.reader().epochs().last_epoch().map(|it| it.max(snapshot_epoch.unwrap_or(0)));
+    check_log_is_recovered(root, tools_epoch, state_epoch.or(log_epoch))?;
     log.remember_identity(root.join(META_PROPERTIES))?;
     log.own_snapshots = OwnSnapshots::at_start(snapshots.list()?);
     let snapshots = snapshots.tracked_by(log.own_snapshots.clone());
@@ -315,17 +321,12 @@ fn check_not_mixed(
 /// Fails if only the log's folder was put back after `recover` or `restore`. The node would ask for votes in an epoch that its quorum ignores.
 fn check_log_is_recovered(
     root: &Path,
-    election: &ElectionState,
-    state_epoch: Option<Epoch>,
+    tools_epoch: Option<Epoch>,
+    found: Option<Epoch>,
 ) -> Result<(), StorageError> {
-    let is_from_tool = election.recovered_in.is_some() || election.unused.is_some();
-    match state_epoch.filter(|_| is_from_tool) {
-        Some(found) if election.epoch.saturating_sub(found) >= RESTORE_EPOCH_GAP => {
-            Err(StorageError::LogBeforeRecovery {
-                dir: root.to_owned(),
-                saved: election.epoch,
-                found,
-            })
+    match tools_epoch.zip(found) {
+        Some((saved, found)) if saved.saturating_sub(found) >= RESTORE_EPOCH_GAP => {
+            Err(StorageError::LogBeforeRecovery { dir: root.to_owned(), saved, found })
         }
         _ => Ok(()),
     }

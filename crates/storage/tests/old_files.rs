@@ -164,7 +164,7 @@ fn recovered_vote_needs_its_own_mark() {
 /// The operator undoes a recovery, but puts back only the log's folder. Kafka may have run on that since.
 #[test]
 fn log_from_before_a_recovery_needs_its_old_vote() {
-    for has_kafka_run in [false, true] {
+    for (has_kafka_run, has_state) in [(false, true), (true, true), (false, false), (true, false)] {
         let disk = handed_back(ElectionState::default());
         let NodeDir { votes, committed_store, log_end, .. } = open(&disk, 1).unwrap();
         let old_state = text(&disk, QUORUM_STATE);
@@ -175,6 +175,9 @@ fn log_from_before_a_recovery_needs_its_old_vote() {
             .save(CommittedMark { last_recovery: Some(20_000), ..log_end.into() })
             .unwrap();
         write(&disk, QUORUM_STATE, &old_state);
+        if !has_state {
+            disk.remove(QUORUM_STATE.as_ref()).unwrap();
+        }
         if has_kafka_run {
             write(&disk, TIME_INDEX, "");
         }

@@ -7,9 +7,9 @@ use quorate_storage::EPOCH_CHECKPOINT;
 use std::fs;
 use std::path::Path;
 
-/// A warning if this folder of a partition has a far later leader epoch than the quorum. Call it before the broker starts: Kafka
-/// rewrites that file when it leads.
-pub(super) fn warning(image: &Image, dir: &Path, folder: &str, topic: Uuid) -> Option<String> {
+/// The broker must wait if this folder of a partition has a far later leader epoch than the quorum. Kafka forgets that epoch when
+/// it leads, and after that no recovery helps.
+pub(super) fn why_to_wait(image: &Image, dir: &Path, folder: &str, topic: Uuid) -> Option<String> {
     let current =
         image.topics.partition(topic, folder.rsplit_once('-')?.1.parse().ok()?)?.leader_epoch();
     let text = fs::read_to_string(dir.join(folder).join(EPOCH_CHECKPOINT)).ok()?;
@@ -17,7 +17,7 @@ pub(super) fn warning(image: &Image, dir: &Path, folder: &str, topic: Uuid) -> O
     (last.saturating_sub(current) >= RECOVERY_EPOCH_GAP).then(|| {
         format!(
             "partition {folder} has leader epoch {last} on this broker, but {current} in the quorum. The broker has run with a restored or \
-             recovered quorum. Partitions that got records there are no longer replicated, until a recovery raises their epochs. See \
+             recovered quorum. If it started now, partitions that got records there could never be replicated again. Raise the epochs first: see \
              \"Brokers have run with the wrong quorum\" in docs/guide/recover.md"
         )
     })

@@ -31,6 +31,7 @@ const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 /// What a log directory had at one moment.
 #[derive(Clone)]
 struct Listing {
+    dir: PathBuf,
     /// Its file system.
     device: Option<u64>,
     /// `None` if it was not formatted.
@@ -56,18 +57,8 @@ impl Listing {
         if earlier.is_some_and(|it| it.device == device && !was_emptied(it)) {
             return None;
         }
-        let entries = fs::read_dir(dir).into_iter().flatten().flatten();
-        let replica = |it: fs::DirEntry| {
-            let text = fs::read_to_string(it.path().join(PARTITION_METADATA)).ok()?;
-            let topic = topic_in_partition_metadata(&text)?.parse().ok()?;
-            Some((it.file_name().into_string().ok()?, topic))
-        };
-        let folders: BTreeMap<String, Uuid> = entries.filter_map(replica).collect();
-        let stray = |(name, topic): (&String, &Uuid)| {
-            Some(((*topic, stray_partition(name)?), name.clone()))
-        };
-        let strays = folders.iter().filter_map(stray).collect();
-        Some(Listing { device, id, folders, strays })
+        let folders = folders_in(dir);
+        Some(Listing { dir: dir.to_owned(), device, id, strays: strays_among(&folders), folders })
     }
 
     fn lacks(&self, partition: &TopicPartition, topic: Option<Uuid>, directory: Uuid) -> bool {
@@ -76,9 +67,32 @@ impl Listing {
     }
 
     /// The folder in which Kafka has set this partition aside, because another quorum did not know it.
-    fn stray(&self, partition: &TopicPartition, topic: Option<Uuid>) -> Option<&String> {
-        self.strays.get(&(topic?, partition.partition))
+    fn stray(&self, partition: &TopicPartition, topic: Option<Uuid>) -> Option<String> {
+        let (key, name) = ((topic?, partition.partition), partition.to_string());
+        // If another topic has taken the name, `mv` puts the folder inside that one.
+        let inside_namesake = || {
+            self.folders.get(&name).filter(|it| **it != key.0)?;
+            let stray = strays_among(&folders_in(&self.dir.join(&name))).remove(&key)?;
+            Some(format!("{name}/{stray}"))
+        };
+        self.strays.get(&key).cloned().or_else(inside_namesake)
     }
+}
+
+/// The topic id of each folder that has one.
+fn folders_in(dir: &Path) -> BTreeMap<String, Uuid> {
+    let replica = |it: fs::DirEntry| {
+        let text = fs::read_to_string(it.path().join(PARTITION_METADATA)).ok()?;
+        let topic = topic_in_partition_metadata(&text)?.parse().ok()?;
+        Some((it.file_name().into_string().ok()?, topic))
+    };
+    fs::read_dir(dir).into_iter().flatten().flatten().filter_map(replica).collect()
+}
+
+fn strays_among(folders: &BTreeMap<String, Uuid>) -> BTreeMap<(Uuid, i32), String> {
+    let stray =
+        |(name, topic): (&String, &Uuid)| Some(((*topic, stray_partition(name)?), name.clone()));
+    folders.iter().filter_map(stray).collect()
 }
 
 /// The partition's number in `NAME-PARTITION.ID-stray`. Kafka shortens a long NAME.
@@ -164,6 +178,9 @@ impl DiskCheck {
                 self.dirs[0].join(META_PROPERTIES).display()
             ));
         }
+        if let Some(why) = self.later_epoch(view.image(), &now) {
+            return Err(why);
+        }
         let lacks = |partition: &TopicPartition, directory| {
             let topic = view.image().topics.by_name(&partition.topic).map(|it| it.id);
             // Kafka creates no replica again while a directory has failed.
@@ -186,7 +203,7 @@ impl DiskCheck {
             let topic = view.image().topics.by_name(&it.topic).map(|it| it.id);
             let found = first.iter().flatten().find_map(|listing| listing.stray(it, topic));
             if let Some(folder) = found.filter(|_| is_lost) {
-                stray.get_or_init(|| folder.clone());
+                stray.get_or_init(|| folder);
             }
             is_lost
         };
@@ -218,9 +235,6 @@ impl DiskCheck {
                 return Err(format!("{} cannot be deleted: {why}", file.display()));
             }
         }
-        if let Some(warning) = self.later_epoch(view.image(), &now) {
-            tracing::warn!("{warning}");
-        }
         *wait = Wait::default();
         Ok(())
     }
@@ -228,7 +242,8 @@ impl DiskCheck {
     fn later_epoch(&self, image: &Image, listings: &[Option<Listing>]) -> Option<String> {
         self.dirs.iter().zip(listings).find_map(|(dir, listing)| {
             let mut folders = listing.as_ref()?.folders.iter();
-            folders.find_map(|(folder, topic)| later_epochs::warning(image, dir, folder, *topic))
+            folders
+                .find_map(|(folder, topic)| later_epochs::why_to_wait(image, dir, folder, *topic))
         })
     }
 
@@ -304,7 +319,8 @@ impl DiskCheck {
 fn advise_renaming(folder: &str) -> String {
     format!(
         "the broker has set partitions aside while it ran with other metadata, such as {folder}. Stop this node, rename each such folder \
-         to NAME-PARTITION, and start it again. If other partitions are missing too: "
+         to NAME-PARTITION in log.dirs, and start it again. If that name is taken, move the folder that has it out of log.dirs first. If \
+         other partitions are missing too: "
     )
 }
 

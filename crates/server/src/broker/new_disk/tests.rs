@@ -291,12 +291,24 @@ fn partition_that_was_set_aside_holds_the_broker() {
 }
 
 #[test]
-fn leader_epoch_of_a_mistaken_restore_is_found() {
+fn leader_epoch_of_a_mistaken_restore_holds_the_broker() {
     let node = Node::new();
-    let is_found = |epoch: i32| {
+    node.rescue("a-1");
+    let is_held = |epoch: i32| {
         let file = node.path("a-2").join(quorate_storage::EPOCH_CHECKPOINT);
         fs::write(file, format!("0\n2\n0 0\n{epoch} 100\n")).unwrap();
-        node.check.later_epoch(&node.image, &[Listing::read(node.home.path(), None)]).is_some()
+        node.start().is_err_and(|it| it.contains("Raise the epochs"))
     };
-    assert_eq!([3, 63_000_000].map(is_found), [false, true]);
+    assert_eq!([3, 63_000_000].map(is_held), [false, true]);
+}
+
+#[test]
+fn stray_inside_the_folder_of_a_namesake_holds_the_broker() {
+    let node = Node::new();
+    for folder in ["a-1", "a-0", "a-0/a-0.5f3c-stray"] {
+        node.rescue(folder);
+    }
+    let of_namesake = format!("version: 0\ntopic_id: {}", Uuid::from_u128(9));
+    fs::write(node.path("a-0").join(PARTITION_METADATA), of_namesake).unwrap();
+    assert!(node.start().is_err_and(|it| it.contains("such as a-0/a-0.5f3c-stray")));
 }
