@@ -58,9 +58,7 @@ pub(crate) fn read(root: &Path, dir: Option<&Path>, findings: &mut Vec<Finding>)
         }
     }
     let path = root.join(VOTE);
-    let is_outdated = quorate_storage::has_kafka_filled_new_disk(&quorate_storage::FileDisk, root)
-        .unwrap_or(false);
-    if let Some(text) = text(&path, findings).filter(|_| !is_outdated) {
+    if let Some(text) = text(&path, findings) {
         state.owner = vote_owner(&text);
         match parse_vote(&text) {
             Ok(election) => state.own = Some(election),

@@ -21,20 +21,20 @@ pub fn has_kafka_run(disk: &dyn Disk, dir: &Path) -> Result<bool, StorageError> 
     Ok(disk.len(&index).at("look at", &index)?.is_some())
 }
 
-/// Whether `quorate.vote` in `root` only marks a new disk, and Kafka has fetched records to it since. Quorate has never run there, so the
-/// directory is as good as any of Kafka's, and the file no longer counts. Fails if the directory cannot be read.
-pub fn has_kafka_filled_new_disk(disk: &dyn Disk, root: &Path) -> Result<bool, StorageError> {
-    let dir = root.join(METADATA_DIR);
-    let size = |path: &Path| disk.len(path).at("look at", path);
-    if !has_kafka_run(disk, &dir)? || size(&root.join(COMMITTED))?.is_some() {
-        return Ok(false);
+/// Removes the mark of a new disk from the log directory `root`, if only Kafka has run there. Kafka never does that.
+///
+/// The caller must have seen that this voter has caught up. The files cannot show it, because they may be copies of another node's.
+/// Fails if the directory cannot be read or changed.
+pub fn end_new_disk_for_kafka(disk: &dyn Disk, root: &Path) -> Result<(), StorageError> {
+    let (vote, mark) = (root.join(VOTE), root.join(COMMITTED));
+    let has_quorate_run = disk.len(&mark).at("look at", &mark)?.is_some();
+    let state = read_text(disk, &vote)?.and_then(|it| parse_vote(&it).ok());
+    let is_new = state.is_some_and(|it| it.recovering && it.epoch == 0);
+    if is_new && !has_quorate_run && has_kafka_run(disk, &root.join(METADATA_DIR))? {
+        remove_if_there(disk, &vote)?;
+        disk.sync_dir(root).at("sync", root)?;
     }
-    let vote = read_text(disk, &root.join(VOTE)).ok().flatten().and_then(|it| parse_vote(&it).ok());
-    let has_records = match segments_in(disk, &dir)?.pop() {
-        Some(last) => last > 0 || size(&dir.join(file_name(last)))? > Some(0),
-        None => false,
-    };
-    Ok(has_records && vote.is_some_and(|it| it.recovering && it.epoch == 0))
+    Ok(())
 }
 
 /// Makes [`has_kafka_run`] false, durably. After a truncation, any segment may be the last one.

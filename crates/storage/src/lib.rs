@@ -43,7 +43,7 @@ mod snapshot_writer;
 mod unfinished_restore;
 mod vote;
 
-pub use after_kafka::{has_kafka_filled_new_disk, has_kafka_run};
+pub use after_kafka::{end_new_disk_for_kafka, has_kafka_run};
 pub use batch_search::{BATCH_BYTES_MAX, find_whole_batch, read_pages};
 pub use bootstrap::{BOOTSTRAP_CHECKPOINT, BootstrapRecords, load_bootstrap};
 pub use committed::{COMMITTED, CommittedStore, parse_committed};

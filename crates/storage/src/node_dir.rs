@@ -1,8 +1,6 @@
 //! Opens a node's metadata directory: all disk work of a start, in one call.
 
-use crate::after_kafka::{
-    forget_outdated, has_kafka_filled_new_disk, has_kafka_run, remove_time_indexes,
-};
+use crate::after_kafka::{forget_outdated, has_kafka_run, remove_time_indexes};
 use crate::bootstrap::{BootstrapRecords, load_bootstrap};
 use crate::committed::CommittedStore;
 use crate::disk::{Disk, DiskLock, remove_if_there};
@@ -122,9 +120,6 @@ pub fn open_node_dir(
     let is_from_kafka = has_kafka_run(disk.as_ref(), &dir)?;
     if is_from_kafka && committed_store.former_cluster().is_some() {
         // That vote is as old as the mark.
-        remove_if_there(disk.as_ref(), &root.join(VOTE))?;
-    }
-    if has_kafka_filled_new_disk(disk.as_ref(), root)? {
         remove_if_there(disk.as_ref(), &root.join(VOTE))?;
     }
     let votes = VoteStore::new(disk.clone(), root, &dir).of_node(config.node_id);

@@ -186,21 +186,19 @@ fn log_from_before_a_recovery_needs_its_old_vote() {
     }
 }
 
-/// `replace-controller` has formatted the directory, and Kafka has run on it.
+/// A new disk has Kafka's log. That may be a copy, unless `replace-controller` has seen the voter catch up.
 #[test]
-fn new_disk_that_kafka_has_filled_votes() {
-    for has_records in [true, false] {
+fn new_disk_with_kafkas_log_votes_once_it_has_caught_up() {
+    for has_caught_up in [true, false] {
         let disk = load_fixture("4.3.0/controller-1");
         let marked = disk.fork();
         let state = ElectionState { recovering: true, ..Default::default() };
         open(&marked, 1).unwrap().votes.save(&state, QuorumStateVersion::V0).unwrap();
         write(&disk, "/quorate.vote", &text(&marked, "/quorate.vote"));
         write(&disk, TIME_INDEX, "");
-        if !has_records {
-            write(&disk, "/__cluster_metadata-0/00000000000000000000.log", "");
+        if has_caught_up {
+            quorate_storage::end_new_disk_for_kafka(&disk, "/".as_ref()).unwrap();
         }
-        for _ in 0..2 {
-            assert_eq!(open(&disk, 1).unwrap().election.recovering, !has_records);
-        }
+        assert_eq!(open(&disk, 1).unwrap().election.recovering, !has_caught_up);
     }
 }

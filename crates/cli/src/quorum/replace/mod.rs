@@ -32,7 +32,7 @@ use quorate_inspect::Rejoining;
 use quorate_ops::replacement::{ALIVE, Step, fetched_while_watched, next_step};
 use quorate_ops::{ObservedQuorum, Replica, stop_controller};
 use quorate_protocol::ErrorCode;
-use quorate_storage::{COMMITTED, read_properties};
+use quorate_storage::{COMMITTED, FileDisk, end_new_disk_for_kafka, read_properties};
 use start::start;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -129,6 +129,7 @@ pub fn replace(args: &Parsed) -> Result<(), Failure> {
         start(args, id, quorum.left_ms())?;
     }
     complete(args, &quorum, &new, is_stopped)?;
+    end_new_disk_for_kafka(&FileDisk, &config.metadata_dir)?;
     outln!("Controller {id} is a voter again, with directory id {}.", new.directory_id);
     Ok(())
 }
