@@ -687,4 +687,10 @@ fn mark_from_before_kafka_hides_no_loss() {
         "{:?}",
         found.may_lose
     );
+
+    // The old mark is still a lower limit, also past the end of the log.
+    let past_end = CommittedMark::from(OffsetAndEpoch { offset: 9_000, epoch: 1 });
+    CommittedStore::new(Arc::new(FileDisk), &all[1].root).save(past_end).expect("can be written");
+    let losses = plan(&request(&all[..2])).expect("a plan").may_lose;
+    assert!(losses.iter().any(|it| it.contains("before offset 9000 was committed")), "{losses:?}");
 }

@@ -14,7 +14,7 @@ pub(super) fn compare(plan: &mut Plan) {
     let (kept, kept_directory) = (&source.inspection.log, source.directory.clone());
     let (mut refusals, mut losses, mut former_voters) = (Vec::new(), Vec::new(), Vec::new());
     for (index, it) in plan.candidates.iter().enumerate().filter(|(i, _)| *i != plan.source) {
-        let (end, mark) = (it.inspection.log_end(), it.inspection.current_mark());
+        let (end, mark) = (it.inspection.log_end(), it.inspection.committed);
         // A deleted log ended at least where its committed records did.
         let mut reached = mark.map_or(end, |it| it.max(end));
         // This directory may have been part of the recovery, and has not fetched since.
@@ -46,8 +46,8 @@ pub(super) fn compare(plan: &mut Plan) {
             }
         };
         // Nothing shows which records of a Kafka directory are committed, and a recovered quorum was elected without them.
-        let committed = match mark {
-            None if was_recovered => end.offset,
+        let committed = match it.inspection.current_mark() {
+            None if was_recovered => end.offset.max(mark.map_or(0, |it| it.offset)),
             _ => it.inspection.committed_end(),
         };
         let may_lack = committed > common.unwrap_or(0);
