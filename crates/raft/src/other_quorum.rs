@@ -71,7 +71,8 @@ impl Facts {
 
     fn was_replaced_while_down(self) -> bool {
         let other_is_used = self.other_works && !self.other_is_unused;
-        self.is_about_to_lead && self.other_is_later && !self.other_is_earlier && other_is_used
+        let is_older = self.other_is_earlier || self.other_is_predecessor;
+        self.is_about_to_lead && self.other_is_later && !is_older && other_is_used
     }
 }
 
@@ -228,7 +229,10 @@ mod tests {
     #[test]
     fn only_copy_of_topics_never_yields_to_strangers() {
         let is_only_copy = |it: &Facts| it.has_topics && it.unused != Some(UnusedLog::Restored);
-        for it in all_facts().filter(|it| is_only_copy(it) && !it.is_related && !it.other_is_later)
+        let is_used_restore =
+            |it: &Facts| it.other_is_later && it.other_works && !it.other_is_unused;
+        for it in
+            all_facts().filter(|it| is_only_copy(it) && !it.is_related && !is_used_restore(it))
         {
             assert!(!it.must_give_way(), "{it:?}");
         }
@@ -252,9 +256,7 @@ mod tests {
 
     #[test]
     fn used_log_never_yields_to_its_predecessor() {
-        for it in all_facts()
-            .filter(|it| it.unused.is_none() && it.other_is_predecessor && !it.other_is_later)
-        {
+        for it in all_facts().filter(|it| it.unused.is_none() && it.other_is_predecessor) {
             assert!(!it.must_give_way(), "{it:?}");
         }
     }
