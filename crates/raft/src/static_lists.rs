@@ -140,13 +140,15 @@ impl AsFollower<'_> {
         };
         ids.sort_unstable();
         ids.dedup();
-        let is_known = lists.current() == Some(&ids) || mutated!(self, SnapshotHidesList);
-        if ids.is_empty() || is_known || self.kraft_version() > 0 {
+        if ids.is_empty() || self.kraft_version() > 0 || mutated!(self, SnapshotHidesList) {
             return;
         }
-        let lists = &mut self.static_lists_mut().by_offset;
-        lists.pop_first();
-        lists.insert(None, ids);
+        if lists.current() != Some(&ids) {
+            let lists = &mut self.static_lists_mut().by_offset;
+            lists.pop_first();
+            lists.insert(None, ids);
+        }
+        // A known list may be only in the log that the snapshot replaces.
         if self.current_list() != self.persisted_election.voters {
             self.persist_voter_list(cx);
         }

@@ -4,6 +4,8 @@
 use crate::replica::*;
 use quorate_protocol::UnknownTags;
 use quorate_protocol::messages::fetch_response::{NodeEndpoint, PartitionData, SnapshotId};
+use quorate_protocol::messages::fetch_snapshot_response::PartitionSnapshot;
+use quorate_protocol::own_tags::CURRENT_LIST;
 
 /// The tagged field in which Quorate's leaders send the directories of static voters.
 const VOTER_DIRECTORIES: u32 = 20_480;
@@ -343,6 +345,10 @@ fn names(one: &mut Replica, actions: &[Action], named: &[ReplicaKey]) -> RpcId {
 }
 
 fn install_snapshot(one: &mut Replica, fetch: RpcId) {
+    install_chunk(one, fetch, whole_chunk(at(50, 6), b"abc"));
+}
+
+fn install_chunk(one: &mut Replica, fetch: RpcId, chunk: PartitionSnapshot) -> Vec<Action> {
     let offer = PartitionData {
         snapshot_id: SnapshotId { end_offset: 50, epoch: 6, ..Default::default() },
         current_leader: leader_is(2, 6),
@@ -350,8 +356,9 @@ fn install_snapshot(one: &mut Replica, fetch: RpcId) {
     };
     let rpc =
         sent_chunk_request(&one.respond_to_fetch(fetch, offer)).expect("it fetches the snapshot");
-    let actions = one.respond_with_chunk(rpc, whole_chunk(at(50, 6), b"abc"));
+    let actions = one.respond_with_chunk(rpc, chunk);
     assert!(actions.iter().any(|it| matches!(it, Action::InstallSnapshot { .. })), "{actions:?}");
+    actions
 }
 
 /// After a power cut, only these directories tell the quorum of the snapshot from another one with the same node ids.
@@ -528,4 +535,27 @@ fn empty_log_forgets_the_voters_of_another_quorum() {
     takes_snapshot(&mut one, &[on_disk(2, 222), on_disk(3, 333)]);
     let knows = |disk| one.saved_mark.voters.contains(&on_disk(2, disk));
     assert_eq!([22, 222].map(knows), [false, true]);
+}
+
+/// Seed 1424207: after a crash, it took the list in its edited file for that of its leaders.
+#[test]
+fn list_from_the_log_is_saved_before_a_snapshot_replaces_it() {
+    let list = vec![NodeId(2), NodeId(3)];
+    let (mut one, _) = Setup {
+        voters: list.clone(),
+        state: Some(epoch(4)),
+        leader_voters: vec![(0, list.clone())],
+        log: LogSummary::default(),
+        ..Setup::default()
+    }
+    .start();
+    let (fetch, _) = one.follow(2, 6);
+    let mut chunk = whole_chunk(at(50, 6), b"abc");
+    chunk
+        .unknown_tags
+        .insert(CURRENT_LIST, list.iter().flat_map(|it| it.0.to_be_bytes()).collect());
+    let actions = install_chunk(&mut one, fetch, chunk);
+    let is_installed = |it: &Action| matches!(it, Action::InstallSnapshot { .. });
+    let before = actions.split(is_installed).next().expect("there is a first part");
+    assert!(persisted(before).iter().any(|it| it.voters == list), "{actions:?}");
 }
