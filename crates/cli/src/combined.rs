@@ -14,7 +14,9 @@ use quorate_config::{Properties, StorageConfig};
 use quorate_inspect::recover::{Plan, Request};
 use quorate_inspect::{InspectOptions, inspect};
 use quorate_server::broker::BROKER_PROPERTIES;
-use quorate_storage::{FileDisk, LOCK, METADATA_DIR, MetaProperties, lock_holder, read_properties};
+use quorate_storage::{
+    FileDisk, LOCK, METADATA_DIR, MetaProperties, lock_holder, read_properties, real_path,
+};
 use std::fs::DirEntry;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -124,12 +126,12 @@ pub fn check_broker_is_stopped(node: &CombinedNode) -> Result<(), Failure> {
 pub fn check_places(node: &CombinedNode) -> Result<(), Failure> {
     let wrong =
         |why: String| Failure::usage(format!("{}: metadata.log.dir: {why}", node.broker.file()));
-    let own = resolved(&node.controller_dir);
-    if node.broker_dirs.iter().any(|dir| overlap(&own, &resolved(dir))) {
+    let own = real_path(&node.controller_dir);
+    if node.broker_dirs.iter().any(|dir| overlap(&own, &real_path(dir))) {
         return Err(wrong(format!("it leads to {}; {NEEDS_OWN_DIRECTORY}", own.display())));
     }
     let device = |dir: &Path| dir.ancestors().find_map(|it| it.metadata().ok()).map(|it| it.dev());
-    let first = resolved(&node.broker_dirs[0]);
+    let first = real_path(&node.broker_dirs[0]);
     if node.is_default_dir && !own.exists() && device(&own) != device(&first) {
         return Err(wrong(format!(
             "expected a directory for the controller, outside log.dirs. The default, {}, is not on the file system of {}, \
@@ -139,13 +141,6 @@ pub fn check_places(node: &CombinedNode) -> Result<(), Failure> {
         )));
     }
     Ok(())
-}
-
-/// An absolute path without links, as far as it exists.
-fn resolved(dir: &Path) -> PathBuf {
-    let dir = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
-    let from = |base: &Path| Some(base.canonicalize().ok()?.join(dir.strip_prefix(base).ok()?));
-    dir.ancestors().find_map(from).unwrap_or_else(|| dir.clone())
 }
 
 fn check_log(node: &CombinedNode, dir: &Path) -> Result<(), Failure> {

@@ -4,14 +4,14 @@
 use crate::files::{self, Entry, EntryKind};
 use crate::finding::{Finding, Kind, Location};
 use crate::log_state::LogState;
-use quorate_base::{Epoch, Offset, OffsetAndEpoch, Uuid};
+use quorate_base::{Offset, OffsetAndEpoch, Uuid};
 use quorate_storage::{
-    PARTITION_METADATA, QUORUM_STATE, REPLACED_DIR, SAVED_SUFFIX, parse_snapshot_file_name,
+    EPOCH_CHECKPOINT, PARTITION_METADATA, QUORUM_STATE, REPLACED_DIR, SAVED_SUFFIX, parse_epochs,
+    parse_snapshot_file_name,
 };
 use std::io;
 use std::path::{Path, PathBuf};
 
-const EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
 /// Suffixes of files that an interrupted change leaves.
 const LEFT_OVERS: [&str; 6] = [".deleted", ".part", ".tmp", ".cleaned", ".swap", ".swap.part"];
 /// Files that belong to a segment: suffix, and size of an entry.
@@ -160,27 +160,6 @@ pub(crate) fn check_epochs(dir: &Path, log: &LogState, findings: &mut Vec<Findin
     if let Some(missing) = missing.filter(|it| it.start_offset > log_start) {
         let (epoch, of_log) = (missing.epoch, Some(missing.start_offset));
         note(Kind::EpochCheckpointDisagrees { epoch, file: None, log: of_log });
-    }
-}
-
-pub(crate) fn parse_epochs(text: &str) -> Result<Vec<(Epoch, Offset)>, String> {
-    let mut lines = text.lines();
-    if lines.next().map(str::trim) != Some("0") {
-        return Err("its first line is not version 0".to_owned());
-    }
-    let count = lines.next().and_then(|line| line.trim().parse::<usize>().ok());
-    let count = count.ok_or("its second line is not a number")?;
-    let mut starts = Vec::new();
-    for line in lines.filter(|line| !line.trim().is_empty()) {
-        let parsed = line.split_once(' ').and_then(|(epoch, start)| {
-            Some((epoch.trim().parse().ok()?, start.trim().parse().ok()?))
-        });
-        starts.push(parsed.ok_or_else(|| format!("{line:?} is not an epoch and an offset"))?);
-    }
-    if starts.len() == count {
-        Ok(starts)
-    } else {
-        Err(format!("it announces {count} epochs and has {}", starts.len()))
     }
 }
 

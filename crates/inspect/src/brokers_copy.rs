@@ -1,12 +1,13 @@
 //! Whether a broker's copy of the metadata log has changes that its quorum has lost. Kafka's broker truncates its copy for any
 //! leader, and sets aside the partitions that the leader does not know.
 
-use crate::auxiliary_files::parse_epochs;
 use crate::copies::foreign_snapshot;
 use crate::{InspectOptions, Inspection, LogState, Relation, compare_logs, differences, inspect};
 use quorate_base::{Epoch, NodeId, Offset, OffsetAndEpoch, RECOVERY_EPOCH_GAP, Uuid};
 use quorate_metadata::{Image, Partition};
-use quorate_storage::{EPOCH_CHECKPOINT, PARTITION_METADATA, topic_in_partition_metadata};
+use quorate_storage::{
+    EPOCH_CHECKPOINT, PARTITION_METADATA, parse_epochs, topic_in_partition_metadata,
+};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;

@@ -85,6 +85,28 @@ impl EpochCache {
     }
 }
 
+/// The epochs in the text of a `leader-epoch-checkpoint`, each with its first offset. The error says what is wrong with the text.
+pub fn parse_epochs(text: &str) -> Result<Vec<(Epoch, Offset)>, String> {
+    let mut lines = text.lines();
+    if lines.next().map(str::trim) != Some("0") {
+        return Err("its first line is not version 0".to_owned());
+    }
+    let count = lines.next().and_then(|line| line.trim().parse::<usize>().ok());
+    let count = count.ok_or("its second line is not a number")?;
+    let mut starts = Vec::new();
+    for line in lines.filter(|line| !line.trim().is_empty()) {
+        let parsed = line.split_once(' ').and_then(|(epoch, start)| {
+            Some((epoch.trim().parse().ok()?, start.trim().parse().ok()?))
+        });
+        starts.push(parsed.ok_or_else(|| format!("{line:?} is not an epoch and an offset"))?);
+    }
+    if starts.len() == count {
+        Ok(starts)
+    } else {
+        Err(format!("it announces {count} epochs and has {}", starts.len()))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -50,7 +50,7 @@ pub use committed::{COMMITTED, CommittedStore, parse_committed};
 pub use copy_manifest::CopyManifest;
 pub use disk::{Disk, DiskFile, DiskLock, replace_file};
 pub use disk_space::DiskSpace;
-pub use epochs::{EpochCache, EpochStart};
+pub use epochs::{EpochCache, EpochStart, parse_epochs};
 pub use error::{StorageError, is_disk_full, why_unusable};
 pub use file_disk::{FileDisk, lock_holder, lock_log_folder};
 pub use format::{
