@@ -49,11 +49,16 @@ pub enum StorageError {
     /// A log from before the recovery that has written the other files.
     #[error(
         "the log in {} has epoch {found}, but `quorate recover` or `quorate restore` has written quorate.vote there with epoch {saved}. \
-         To go back, move this directory away, and copy the whole older one to its place. To go on with the result, copy all of it: \
-         __cluster_metadata-0, quorate.vote and quorate.committed",
-        dir.display()
+         To go back, {}. To go on with the result, copy all of it: __cluster_metadata-0, quorate.vote and quorate.committed",
+        dir.display(),
+        match is_from_kafka {
+            true => "delete quorate.vote and quorate.committed. Kafka has run on this log last, so it may have later changes than any copy",
+            false => "move this directory away, and copy the whole older one to its place",
+        }
     )]
     LogBeforeRecovery {
+        /// Whether Kafka was the last to open the log. It needs neither of these files.
+        is_from_kafka: bool,
         /// The log directory.
         dir: PathBuf,
         /// The epoch in `quorate.vote`.

@@ -145,7 +145,7 @@ pub fn open_node_dir(
     let state_epoch = votes.quorum_state_epoch();
     let is_from_tool = election.recovered_in.is_some() || election.unused.is_some();
     let tools_epoch = is_from_tool.then_some(election.epoch);
-    check_log_is_recovered(root, tools_epoch, state_epoch)?;
+    check_log_is_recovered(root, tools_epoch, state_epoch, is_from_kafka)?;
     if let Some(mark) = mark.as_mut().filter(|_| is_from_kafka) {
         forget_outdated(&mut election, mark, local.id, state_epoch.is_some());
     }
@@ -194,7 +194,7 @@ pub fn open_node_dir(
     // Some start scripts delete `quorum-state`.
     let log_epoch =
         log.reader().epochs().last_epoch().map(|it| it.max(snapshot_epoch.unwrap_or(0)));
-    check_log_is_recovered(root, tools_epoch, state_epoch.or(log_epoch))?;
+    check_log_is_recovered(root, tools_epoch, state_epoch.or(log_epoch), is_from_kafka)?;
     log.remember_identity(root.join(META_PROPERTIES))?;
     log.own_snapshots = OwnSnapshots::at_start(snapshots.list()?);
     let snapshots = snapshots.tracked_by(log.own_snapshots.clone());
@@ -318,10 +318,16 @@ fn check_log_is_recovered(
     root: &Path,
     tools_epoch: Option<Epoch>,
     found: Option<Epoch>,
+    is_from_kafka: bool,
 ) -> Result<(), StorageError> {
     match tools_epoch.zip(found) {
         Some((saved, found)) if saved.saturating_sub(found) >= RESTORE_EPOCH_GAP => {
-            Err(StorageError::LogBeforeRecovery { dir: root.to_owned(), saved, found })
+            Err(StorageError::LogBeforeRecovery {
+                dir: root.to_owned(),
+                saved,
+                found,
+                is_from_kafka,
+            })
         }
         _ => Ok(()),
     }

@@ -183,6 +183,16 @@ fn log_from_before_a_recovery_needs_its_old_vote() {
         }
         let opened = open(&disk, 1).map(drop);
         assert!(matches!(opened, Err(StorageError::LogBeforeRecovery { .. })), "{opened:?}");
+        // Kafka may have worked with that log for months.
+        let keeps_log =
+            opened.unwrap_err().to_string().contains("delete quorate.vote and quorate.committed");
+        assert_eq!(keeps_log, has_kafka_run);
+        if keeps_log {
+            for file in ["/quorate.vote", "/quorate.committed"] {
+                disk.remove(file.as_ref()).unwrap();
+            }
+            assert_eq!(open(&disk, 1).unwrap().log_end, log_end);
+        }
     }
 }
 
