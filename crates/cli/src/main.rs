@@ -8,6 +8,7 @@ mod args;
 mod assumptions;
 mod backup;
 mod balance;
+mod check_broker;
 mod combined;
 mod command_config;
 mod diff;
@@ -50,7 +51,7 @@ use std::process::ExitCode;
 type Entry = (fn() -> Command, fn(&Parsed) -> Result<(), Failure>);
 
 /// All commands, in the order of the help text.
-const COMMANDS: [Entry; 24] = [
+const COMMANDS: [Entry; 25] = [
     (server::command, server::run),
     (storage_tool::command, storage_tool::run),
     (split_config::command, split_config::run),
@@ -69,6 +70,7 @@ const COMMANDS: [Entry; 24] = [
     (recover::command, recover::run),
     (elect::command, elect::run),
     (fsck::command, fsck::run),
+    (check_broker::command, check_broker::run),
     (diff::command, diff::run),
     (dump::command, dump::run),
     (verify::command, verify::run),

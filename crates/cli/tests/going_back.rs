@@ -5,9 +5,11 @@ use crate::support::three::three;
 use crate::support::{Answer, DEADLINE, Node, free_ports, http_get, quorate, wait_for};
 use quorate_base::{NodeId, Uuid};
 use quorate_client::{Connection, LiveImage, LiveOptions, Options};
+use quorate_storage::{FileDisk, MetaProperties};
 use quorate_testkit::{SimulatedBroker, free_port};
 use std::fs;
 use std::net::TcpListener;
+use std::process::Command;
 
 fn await_ready(running: &Running) {
     wait_for("it is ready", || {
@@ -251,4 +253,51 @@ fn recovery_without_a_file_warns_of_unclean_elections() {
         "absent.properties",
     ]);
     assert!(mistyped.exit_code != 0 && mistyped.err.contains("absent.properties"), "{mistyped:?}");
+}
+
+/// Under the wrong quorum, the broker has set `orders` aside, and a client has created that topic again.
+#[test]
+fn check_broker_puts_strays_back_by_topic_id() {
+    let running = running::alone(&[]);
+    let _broker = running.broker(11, free_port());
+    running.create("orders", &[11]);
+    let mut live =
+        LiveImage::new(LiveOptions::anonymous(vec![running.address.clone()], Options::default()));
+    live.catch_up(DEADLINE).unwrap();
+    let topic = live.image().topics.by_name("orders").unwrap().id;
+    let disk = live.image().cluster.broker(NodeId(11)).unwrap().directories[0];
+
+    let dir = running.node.dir().with_file_name("the broker");
+    let folder = |name: &str, topic: Uuid| {
+        fs::create_dir_all(dir.join(name)).unwrap();
+        fs::write(
+            dir.join(name).join("partition.metadata"),
+            format!("version: 0\ntopic_id: {topic}"),
+        )
+        .unwrap();
+    };
+    folder("orders-0", Uuid::from_u128(900));
+    let own = MetaProperties::load(&FileDisk, &running.node.dir()).unwrap().unwrap();
+    let check = |cluster: &str, id: i32| {
+        let meta = format!("version=1\nnode.id={id}\ncluster.id={cluster}\ndirectory.id={disk}");
+        fs::write(dir.join("meta.properties"), meta).unwrap();
+        quorate(&["check-broker", "-b", &running.address, &dir.to_string_lossy()])
+    };
+    says(
+        check(&own.cluster_id, 11),
+        1,
+        "no folder for 1 partition(s) that it could lead: orders-0",
+    );
+    says(check(&own.cluster_id, 12), 1, "knows no broker 12");
+    says(check(&topic.to_string(), 11), 1, "cluster");
+
+    folder("orders-0.5f3c-stray", topic);
+    folder("orders-0.77aa-stray", Uuid::from_u128(901));
+    let commands = check(&own.cluster_id, 11);
+    assert_eq!((commands.exit_code, commands.out.lines().count()), (1, 2), "{commands:?}");
+    assert!(Command::new("sh").args(["-ec", &commands.out]).status().unwrap().success());
+    says(check(&own.cluster_id, 11), 0, "fit the quorum");
+
+    fs::write(dir.join("orders-0/leader-epoch-checkpoint"), "0\n1\n63000000 0\n").unwrap();
+    says(check(&own.cluster_id, 11), 1, "Raise the epochs first");
 }

@@ -7,7 +7,11 @@ use quorate_controller::cluster_view::ClusterView;
 use quorate_metadata::{ConfigResource, ConfigResourceKind, Image, Partition};
 use std::collections::{BTreeMap, BTreeSet};
 
-fn replicas(image: &Image, broker: NodeId) -> impl Iterator<Item = (TopicPartition, &Partition)> {
+/// The partitions with a replica on this broker.
+pub fn replicas(
+    image: &Image,
+    broker: NodeId,
+) -> impl Iterator<Item = (TopicPartition, &Partition)> {
     image.topics.on_broker(broker).filter_map(|(topic, index)| {
         let (topic, it) = image.topics.by_id(topic).zip(image.topics.partition(topic, index))?;
         Some((TopicPartition { topic: topic.name.to_string(), partition: index }, it))
@@ -18,6 +22,16 @@ fn is_last(partition: &Partition, broker: NodeId) -> bool {
     match (partition.isr(), &partition.eligible()[..]) {
         ([], []) => partition.last_known_elr() == [broker],
         (isr, elr) => isr.iter().chain(elr).all(|id| *id == broker),
+    }
+}
+
+/// Whether this broker can become the partition's leader without an unclean election, and before it has fetched anything.
+pub fn is_next_leader(it: &Partition, broker: NodeId) -> bool {
+    match it.leader() {
+        Some(_) => it.isr().contains(&broker),
+        None => {
+            [it.isr(), &it.eligible(), it.last_known_elr()].iter().any(|ids| ids.contains(&broker))
+        }
     }
 }
 
@@ -94,7 +108,7 @@ pub enum Hold {
 }
 
 /// What a broker has to wait for. `is_settled`: the sessions from before a power cut have ended. `lacks` says whether the broker's
-/// replica of a partition is gone, with the directory that held it.
+/// replica of a partition is gone, with the directory that held it. The quorum may not know that: see [`is_known_directory`].
 pub fn hold(
     view: &ClusterView<'_>,
     broker: NodeId,
@@ -121,13 +135,10 @@ fn hold_with(
     for (name, it) in replicas(image, broker).filter(|(_, it)| it.replicas().len() > 1) {
         let eligible = it.eligible();
         let complete = || it.isr().iter().chain(&eligible);
-        let is_next = match it.leader() {
-            Some(_) => it.isr().contains(&broker),
-            None => complete().chain(it.last_known_elr()).any(|id| *id == broker),
-        };
+        let is_next = is_next_leader(it, broker);
         let takes_any = elects_any(&name);
         let may_lead = is_next || takes_any && (it.leader().is_none() || !is_settled);
-        if !may_lead || !directory(it, broker).is_some_and(|it| lacks(&name, it)) {
+        if !may_lead || !it.directory_on(broker).is_some_and(|it| lacks(&name, it)) {
             continue;
         }
         if !is_fenced || it.leader().is_some() {
@@ -155,7 +166,9 @@ pub fn lost_only_replica(
     lacks: impl Fn(&TopicPartition, Uuid) -> bool,
 ) -> Option<TopicPartition> {
     let mut alone = replicas(image, broker).filter(|(_, it)| it.replicas().len() == 1);
-    alone.find(|(name, it)| directory(it, broker).is_some_and(|it| lacks(name, it))).map(|it| it.0)
+    alone
+        .find(|(name, it)| it.directory_on(broker).is_some_and(|it| lacks(name, it)))
+        .map(|it| it.0)
 }
 
 /// The [`hold`] of one of the `empty` brokers, which have lost all their disks. A partition that only they had has nothing left to lose.
@@ -188,7 +201,7 @@ pub fn should_give_up_eligibility(
     let eligible = replicas(image, broker)
         .filter(|(_, it)| it.elr().contains(&broker) && it.replicas().len() > 1);
     let (gone, kept): (Vec<_>, Vec<_>) =
-        eligible.partition(|(name, it)| directory(it, broker).is_some_and(|it| lacks(name, it)));
+        eligible.partition(|(name, it)| it.directory_on(broker).is_some_and(|it| lacks(name, it)));
     !gone.is_empty() && kept.iter().all(|(_, it)| it.leader().is_some())
 }
 
@@ -204,7 +217,7 @@ pub fn without_running_replica(
     let others =
         |it: &Partition| it.replicas().iter().copied().filter(|id| *id != broker).collect();
     let lost = replicas(view.image(), broker)
-        .filter(|(name, it)| directory(it, broker).is_some_and(|it| lacks(name, it)));
+        .filter(|(name, it)| it.directory_on(broker).is_some_and(|it| lacks(name, it)));
     lost.filter(|(_, it)| !runs(it)).map(|(name, it)| (name, others(it))).collect()
 }
 
@@ -212,9 +225,10 @@ fn find<'a>(image: &'a Image, name: &TopicPartition) -> Option<&'a Partition> {
     image.topics.partition(image.topics.by_name(&name.topic)?.id, name.partition)
 }
 
-/// `None` if the broker may never have created the replica.
-fn directory(partition: &Partition, broker: NodeId) -> Option<Uuid> {
-    partition.directory_on(broker).filter(|it| !it.is_reserved() || *it == Uuid::DIR_LOST)
+/// Whether this id of a replica's directory says where it is, or that it is lost. Otherwise the broker has not reported it, and may never
+/// have created it.
+pub fn is_known_directory(id: Uuid) -> bool {
+    !id.is_reserved() || id == Uuid::DIR_LOST
 }
 
 #[cfg(test)]

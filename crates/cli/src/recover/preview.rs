@@ -283,7 +283,7 @@ fn write_done(out: &mut String, plan: &Plan, done: &RecoveryResult) -> std::fmt:
             out,
             "  A broker that knew more than this log stays fenced, or stops with a message about truncation: stop it, \
              remove its __cluster_metadata-0, start it; it reads the metadata again.\n  If this undoes a restore or a recovery, brokers \
-             may have renamed the directories of topics to *-stray. Rename them back first, or those topics return empty. \
+             may have renamed the directories of topics to *-stray. Put them back first with `quorate check-broker`, or those topics return empty. \
              See \"Brokers have run with the wrong quorum\" in docs/guide/recover.md."
         )?;
     }

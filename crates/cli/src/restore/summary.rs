@@ -36,8 +36,8 @@ pub fn text(restored: &RestoreResult) -> String {
         "* brokers {:?} are registered and fenced: each registers with a new epoch when it starts, and is \
          unfenced\n\
          * a partition has no leader until {waits_for}, unless unclean elections are enabled. If a broker is gone or has a new disk, name it with --stale-brokers\n\
-         * if brokers ran with an earlier restore, they renamed the directories of newer topics to ...-stray. Rename those back \
-         before the brokers start, or these topics return empty\n\
+         * if brokers ran with an earlier restore, they renamed the directories of newer topics to ...-stray. Put those back \
+         with `quorate check-broker` before the brokers start, or these topics return empty\n\
          * leader epochs are raised, so consumers and followers see a new leader\n\
          * producer ids start after those in use; transactions and idempotent producers go on\n\
          * feature levels are the newest known ones: they never go down\n\

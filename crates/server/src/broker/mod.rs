@@ -1,9 +1,10 @@
 //! A combined node: the controller supervises Kafka's broker. No failure of the broker stops the controller.
 
-mod later_epochs;
+mod folders;
 mod new_disk;
 mod process;
 
+pub use folders::{Folders, Listing, Stray};
 pub use process::{BROKER_PROPERTIES, become_broker, is_program};
 
 use crate::child;

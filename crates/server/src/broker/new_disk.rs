@@ -1,20 +1,17 @@
 //! Keeps a broker with a new disk from erasing the replicas of others (docs/guide/combined.md, "A broker has a new disk").
 
-use super::later_epochs;
-use quorate_base::{NodeId, Uuid};
+use super::folders::{Folders, Listing};
+use quorate_base::NodeId;
 use quorate_controller::cluster_view::ClusterView;
-use quorate_metadata::Image;
 use quorate_ops::last_replicas::{
     Hold, hold, lost_only_replica, should_give_up_eligibility, without_running_replica,
 };
+use quorate_ops::names::shell_word;
 use quorate_ops::what_if::TopicPartition;
-use quorate_storage::{
-    FileDisk, META_PROPERTIES, MetaProperties, PARTITION_METADATA, topic_in_partition_metadata,
-};
+use quorate_storage::META_PROPERTIES;
 use serde_json::json;
-use std::cell::{OnceCell, RefCell};
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -27,79 +24,6 @@ const LOST_PARTITIONS: &str = "quorate.lost-partitions";
 const ACCEPT_LOSS: &str = "quorate.accept-loss";
 /// Without this file in each of its directories, a broker registers as after a crash.
 const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
-
-/// What a log directory had at one moment.
-#[derive(Clone)]
-struct Listing {
-    dir: PathBuf,
-    /// Its file system.
-    device: Option<u64>,
-    /// `None` if it was not formatted.
-    id: Option<Uuid>,
-    /// The topic id of each folder that has one. Kafka sets a folder aside unless it has the right one.
-    folders: BTreeMap<String, Uuid>,
-    /// The names of the folders that it has set aside, by topic id and partition.
-    strays: BTreeMap<(Uuid, i32), String>,
-}
-
-impl Listing {
-    /// `None` if the directory has failed, or if `earlier` still describes it. Files that appear later may be half of a copy. Only a disk
-    /// that is mounted has all its files at once.
-    fn read(dir: &Path, earlier: Option<&Listing>) -> Option<Listing> {
-        if fs::read(dir.join(META_PROPERTIES)).is_err_and(|it| it.kind() != io::ErrorKind::NotFound)
-        {
-            return None;
-        }
-        // Kafka may accept a file that is not valid here.
-        let id = MetaProperties::load(&FileDisk, dir).ok().flatten().and_then(|it| it.directory_id);
-        let device = dir.ancestors().find_map(|it| Some(fs::metadata(it).ok()?.dev()));
-        let was_emptied = |it: &Listing| it.id.is_some() && id.is_none();
-        if earlier.is_some_and(|it| it.device == device && !was_emptied(it)) {
-            return None;
-        }
-        let folders = folders_in(dir);
-        Some(Listing { dir: dir.to_owned(), device, id, strays: strays_among(&folders), folders })
-    }
-
-    fn lacks(&self, partition: &TopicPartition, topic: Option<Uuid>, directory: Uuid) -> bool {
-        self.folders.get(&partition.to_string()) != topic.as_ref()
-            && (self.id != Some(directory) || self.stray(partition, topic).is_some())
-    }
-
-    /// The folder in which Kafka has set this partition aside, because another quorum did not know it.
-    fn stray(&self, partition: &TopicPartition, topic: Option<Uuid>) -> Option<String> {
-        let (key, name) = ((topic?, partition.partition), partition.to_string());
-        // If another topic has taken the name, `mv` puts the folder inside that one.
-        let inside_namesake = || {
-            self.folders.get(&name).filter(|it| **it != key.0)?;
-            let stray = strays_among(&folders_in(&self.dir.join(&name))).remove(&key)?;
-            Some(format!("{name}/{stray}"))
-        };
-        self.strays.get(&key).cloned().or_else(inside_namesake)
-    }
-}
-
-/// The topic id of each folder that has one.
-fn folders_in(dir: &Path) -> BTreeMap<String, Uuid> {
-    let replica = |it: fs::DirEntry| {
-        let text = fs::read_to_string(it.path().join(PARTITION_METADATA)).ok()?;
-        let topic = topic_in_partition_metadata(&text)?.parse().ok()?;
-        Some((it.file_name().into_string().ok()?, topic))
-    };
-    fs::read_dir(dir).into_iter().flatten().flatten().filter_map(replica).collect()
-}
-
-fn strays_among(folders: &BTreeMap<String, Uuid>) -> BTreeMap<(Uuid, i32), String> {
-    let stray =
-        |(name, topic): (&String, &Uuid)| Some(((*topic, stray_partition(name)?), name.clone()));
-    folders.iter().filter_map(stray).collect()
-}
-
-/// The partition's number in `NAME-PARTITION.ID-stray`. Kafka shortens a long NAME.
-fn stray_partition(folder: &str) -> Option<i32> {
-    let (replica, _) = folder.strip_suffix("-stray")?.rsplit_once('.')?;
-    replica.rsplit_once('-')?.1.parse().ok()
-}
 
 /// Decides whether a broker may start with the disks that it has.
 pub(super) struct DiskCheck {
@@ -178,16 +102,12 @@ impl DiskCheck {
                 self.dirs[0].join(META_PROPERTIES).display()
             ));
         }
-        if let Some(why) = self.later_epoch(view.image(), &now) {
+        let [first, now] = [&first, &now].map(|it| Folders::new(view.image(), self.broker, it));
+        if let Some(why) = now.later_epoch() {
             return Err(why);
         }
         let lacks = |partition: &TopicPartition, directory| {
-            let topic = view.image().topics.by_name(&partition.topic).map(|it| it.id);
-            // Kafka creates no replica again while a directory has failed.
-            let is_missing = |it: &Option<Listing>| {
-                it.as_ref().is_some_and(|it| it.lacks(partition, topic, directory))
-            };
-            first.iter().all(is_missing) || now.iter().all(is_missing)
+            first.lacks(partition, directory) || now.lacks(partition, directory)
         };
         let mut stranded = without_running_replica(view, self.broker, lacks);
         self.update_consent(&stranded, wait);
@@ -197,16 +117,7 @@ impl DiskCheck {
         }
         let matters =
             |it: &TopicPartition| wait.accepted.as_ref().is_none_or(|all| !all.contains(it));
-        let stray = OnceCell::new();
-        let is_lost = |it: &TopicPartition, directory| {
-            let is_lost = lacks(it, directory) && matters(it);
-            let topic = view.image().topics.by_name(&it.topic).map(|it| it.id);
-            let found = first.iter().flatten().find_map(|listing| listing.stray(it, topic));
-            if let Some(folder) = found.filter(|_| is_lost) {
-                stray.get_or_init(|| folder);
-            }
-            is_lost
-        };
+        let is_lost = |it: &TopicPartition, directory| lacks(it, directory) && matters(it);
         let hold = hold(view, self.broker, is_settled, is_lost);
         stranded.retain(|it, _| matters(it));
         let why = match hold {
@@ -216,7 +127,8 @@ impl DiskCheck {
         };
         if let Some(why) = why {
             wait.has_reported = true;
-            return Err(stray.get().map(|it| advise_renaming(it)).unwrap_or_default() + &why);
+            let stray = first.strays().find(|it| matters(&it.partition));
+            return Err(stray.map(|it| self.advise_renaming(&it.folder)).unwrap_or_default() + &why);
         }
         if wait.accepted.is_some() {
             tracing::warn!(
@@ -239,12 +151,15 @@ impl DiskCheck {
         Ok(())
     }
 
-    fn later_epoch(&self, image: &Image, listings: &[Option<Listing>]) -> Option<String> {
-        self.dirs.iter().zip(listings).find_map(|(dir, listing)| {
-            let mut folders = listing.as_ref()?.folders.iter();
-            folders
-                .find_map(|(folder, topic)| later_epochs::why_to_wait(image, dir, folder, *topic))
-        })
+    fn advise_renaming(&self, folder: &Path) -> String {
+        let dirs = Vec::from_iter(self.dirs.iter().map(|it| shell_word(&it.to_string_lossy())));
+        format!(
+            "the broker has set partitions aside while it ran with other metadata, such as {}. Get the commands that put them back: \
+             quorate check-broker --bootstrap HOST:PORT {}. Then stop this node, run them, and start it again. If other partitions are \
+             missing too: ",
+            folder.display(),
+            dirs.join(" ")
+        )
     }
 
     fn advise(&self, hold: Hold, stranded: &Stranded, has_consent: bool) -> String {
@@ -314,14 +229,6 @@ impl DiskCheck {
             ),
         }
     }
-}
-
-fn advise_renaming(folder: &str) -> String {
-    format!(
-        "the broker has set partitions aside while it ran with other metadata, such as {folder}. Stop this node, rename each such folder \
-         to NAME-PARTITION in log.dirs, and start it again. If that name is taken, move the folder that has it out of log.dirs first. If \
-         other partitions are missing too: "
-    )
 }
 
 fn advise_consent(partition: &TopicPartition, home: &Path) -> String {

@@ -1,9 +1,12 @@
 //! When a broker waits for its disks, and what ends the wait.
 
 use super::*;
+use quorate_base::Uuid;
+use quorate_metadata::Image;
 use quorate_protocol::records::{
     PartitionChangeRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord,
 };
+use quorate_storage::{EPOCH_CHECKPOINT, PARTITION_METADATA};
 
 const TOPIC: Uuid = Uuid::from_u128(200);
 
@@ -63,6 +66,37 @@ impl Node {
             ..Default::default()
         };
         self.image.apply(&change.into()).unwrap();
+    }
+
+    fn note_epoch(&self, folder: &str, epoch: i32) {
+        fs::write(self.path(folder).join(EPOCH_CHECKPOINT), format!("0\n2\n0 0\n{epoch} 100\n"))
+            .unwrap();
+    }
+
+    /// Runs the commands of `check-broker`, and restarts the node. Returns the folders that were put back.
+    fn put_strays_back(&self) -> Vec<PathBuf> {
+        let listings = [Listing::read(self.home.path(), None)];
+        let strays = Vec::from_iter(Folders::new(&self.image, NodeId(1), &listings).strays());
+        for (from, to) in strays.iter().flat_map(|it| &it.renames) {
+            fs::rename(from, to).unwrap();
+        }
+        self.check.wait.take();
+        strays.into_iter().map(|it| it.folder).collect()
+    }
+
+    /// Adds a-3, of which only broker 1 is in sync.
+    fn add_partition(&mut self, directory: Uuid, leader_epoch: i32) {
+        let partition = PartitionRecord {
+            topic_id: TOPIC,
+            partition_id: 3,
+            replicas: vec![1, 2],
+            isr: vec![1],
+            leader: -1,
+            leader_epoch,
+            directories: vec![directory, Uuid::DIR_UNASSIGNED],
+            ..Default::default()
+        };
+        self.image.apply(&partition.into()).unwrap();
     }
 
     fn start(&self) -> Result<(), String> {
@@ -280,7 +314,7 @@ fn partition_that_was_set_aside_holds_the_broker() {
     node.rescue("a-1");
     node.rescue("a-0.5f3c-stray");
     let why = node.start().unwrap_err();
-    assert!(why.contains("such as a-0.5f3c-stray. Stop this node, rename"), "{why}");
+    assert!(why.contains("/a-0.5f3c-stray. Get the commands that put them back"), "{why}");
 
     node.check.wait.take();
     node.change(0, &[2], &[]);
@@ -295,8 +329,7 @@ fn leader_epoch_of_a_mistaken_restore_holds_the_broker() {
     let node = Node::new();
     node.rescue("a-1");
     let is_held = |epoch: i32| {
-        let file = node.path("a-2").join(quorate_storage::EPOCH_CHECKPOINT);
-        fs::write(file, format!("0\n2\n0 0\n{epoch} 100\n")).unwrap();
+        node.note_epoch("a-2", epoch);
         node.start().is_err_and(|it| it.contains("Raise the epochs"))
     };
     assert_eq!([3, 63_000_000].map(is_held), [false, true]);
@@ -310,5 +343,63 @@ fn stray_inside_the_folder_of_a_namesake_holds_the_broker() {
     }
     let of_namesake = format!("version: 0\ntopic_id: {}", Uuid::from_u128(9));
     fs::write(node.path("a-0").join(PARTITION_METADATA), of_namesake).unwrap();
-    assert!(node.start().is_err_and(|it| it.contains("such as a-0/a-0.5f3c-stray")));
+    assert!(node.start().is_err_and(|it| it.contains("/a-0/a-0.5f3c-stray. Get")));
+    node.put_strays_back();
+    assert_eq!(node.start(), Ok(()));
+    assert!(node.path(&format!("a-0.{:032x}-stray", 9)).exists(), "the other topic is kept");
+}
+
+#[test]
+fn leader_epoch_of_a_second_restore_holds_the_broker() {
+    let mut node = Node::new();
+    node.add_partition(Uuid::from_u128(201), 63_000_000);
+    node.rescue("a-1");
+    node.rescue("a-3");
+    let is_held = |epoch: i32| {
+        node.note_epoch("a-3", epoch);
+        node.start().is_err()
+    };
+    assert_eq!([63_000_000, 63_000_016].map(is_held), [false, true]);
+}
+
+/// The replica was once moved away while the broker was down, and came back to the disk that is lost now.
+#[test]
+fn stray_on_another_disk_is_no_replica() {
+    let node = Node::new();
+    node.rescue("a-1.5f3c-stray");
+    let why = node.start().unwrap_err();
+    assert!(why.contains("quorate elect") && !why.contains("stray"), "{why}");
+    assert_eq!(node.put_strays_back(), [] as [PathBuf; 0]);
+}
+
+#[test]
+fn old_strays_stay_aside() {
+    let node = Node::new();
+    for (folder, epoch) in [("a-0.1-stray", 4), ("a-0.2-stray", 9), ("a-0.3-stray", 5)] {
+        node.rescue(folder);
+        node.note_epoch(folder, epoch);
+    }
+    assert_eq!(node.put_strays_back(), [node.path("a-0.2-stray")]);
+    assert_eq!(node.put_strays_back(), [] as [PathBuf; 0], "the broker has the partition");
+}
+
+/// Kafka reports the directory of such a replica only at the broker's next start.
+#[test]
+fn moved_replica_may_have_been_on_the_lost_disk() {
+    for (registered, starts) in [(&[201][..], true), (&[201, 202], false), (&[203], false)] {
+        let mut node = Node::new();
+        let log_dirs = registered.iter().copied().map(Uuid::from_u128).collect();
+        node.image = Image::empty();
+        let topic = TopicRecord { name: "a".into(), topic_id: TOPIC, ..Default::default() };
+        let own =
+            RegisterBrokerRecord { broker_id: 1, fenced: true, log_dirs, ..Default::default() };
+        for record in [topic.into(), own.into()] {
+            node.image.apply(&record).unwrap();
+        }
+        node.add_partition(Uuid::DIR_UNASSIGNED, 0);
+        assert_eq!(node.start().is_ok(), starts, "{registered:?}");
+        node.rescue("a-3");
+        node.check.wait.take();
+        assert_eq!(node.start(), Ok(()), "it was on the disk that is left");
+    }
 }

@@ -1,0 +1,117 @@
+//! `quorate check-broker DIR...`: whether a stopped broker's partitions fit the quorum that it is about to follow.
+
+use crate::args::{Parsed, bootstrap, command_config, words};
+use crate::command_config::client_options;
+use crate::failure::Failure;
+use crate::shadow::arguments::Bootstrap;
+use clap::Command;
+use quorate_base::NodeId;
+use quorate_client::{LiveImage, LiveOptions};
+use quorate_ops::names::shell_word;
+use quorate_server::broker::{Folders, Listing};
+use quorate_storage::{FileDisk, LOCK, MetaProperties, lock_holder, real_path};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// How long it may take to read the quorum's metadata.
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Describes the command line.
+pub fn command() -> Command {
+    Command::new("check-broker")
+        .about("Compare a stopped broker's partitions with its quorum")
+        .long_about(
+            "For a broker that has run with the wrong quorum, or may have lost a disk. Finds partitions that it has set aside as strays, that \
+             have a later leader epoch than the quorum, or that it could lead with an empty log. Nothing is changed. The commands that put \
+             strays back go to the standard output, and all other text to the standard error.",
+        )
+        .args([words("DIR", "All of the broker's log.dirs").required(true), bootstrap(), command_config()])
+        .after_help("Exit codes: 0 no problem, 1 problems, 2 wrong usage")
+}
+
+/// Runs `quorate check-broker`.
+pub fn run(args: &Parsed) -> Result<(), Failure> {
+    let dirs = Vec::from_iter(args.words().into_iter().map(PathBuf::from));
+    crate::log_dirs::check_none_hangs(&dirs)?;
+    crate::fsck::check_distinct(&dirs)?;
+    let (cluster_id, broker) = owner(&dirs[0])?;
+    for dir in &dirs[1..] {
+        if owner(dir)? != (cluster_id.clone(), broker) {
+            return Err(Failure::usage(format!(
+                "{} and {} belong to different nodes: give the log.dirs of one broker",
+                dirs[0].display(),
+                dir.display()
+            )));
+        }
+    }
+    let bootstrap =
+        Bootstrap::unless(args, false)?.ok_or_else(|| Failure::usage("--bootstrap is needed"))?;
+    let client = client_options(args, &bootstrap.addresses, LiveOptions::client())?;
+    let options = LiveOptions::anonymous(bootstrap.controllers(&client), client);
+    let mut live = LiveImage::new(LiveOptions { cluster_id: Some(cluster_id), ..options });
+    live.catch_up(TIMEOUT)?;
+    let image = live.image();
+    if image.cluster.broker(broker).is_none() && image.topics.on_broker(broker).next().is_none() {
+        return Err(Failure::failed(format!(
+            "the quorum knows no broker {broker}, so that broker would set all its partitions aside. Check the directories and --bootstrap"
+        )));
+    }
+    let listings = Vec::from_iter(dirs.iter().map(|it| Listing::read(&real_path(it), None)));
+    match report(&Folders::new(image, broker, &listings), broker) {
+        true => Ok(()),
+        false => Err(Failure::failed("")),
+    }
+}
+
+/// The cluster and the node of a log directory. Fails if its node runs.
+fn owner(dir: &Path) -> Result<(String, NodeId), Failure> {
+    let shown = dir.display();
+    let meta = MetaProperties::load(&FileDisk, dir)?.ok_or_else(|| {
+        Failure::usage(format!(
+            "{shown} has no meta.properties: give the broker's formatted log.dirs"
+        ))
+    })?;
+    if let Ok(Some(_)) = lock_holder(&dir.join(LOCK)) {
+        return Err(Failure::failed(format!(
+            "node {} runs on {shown}. Only a stopped broker can be checked",
+            meta.node_id
+        )));
+    }
+    Ok((meta.cluster_id, meta.node_id))
+}
+
+/// Prints what is wrong. True if nothing is.
+fn report(folders: &Folders<'_>, broker: NodeId) -> bool {
+    let strays = Vec::from_iter(folders.strays());
+    if !strays.is_empty() {
+        eprintln!(
+            "Broker {broker} has set {} partition(s) aside that the quorum has. Run these commands while it is stopped, and then check again:",
+            strays.len()
+        );
+    }
+    let word = |it: &Path| shell_word(&it.to_string_lossy());
+    for (from, to) in strays.iter().flat_map(|it| &it.renames) {
+        outln!("mv -T {} {}", word(from), word(to));
+    }
+    let later_epoch = folders.later_epoch();
+    if let Some(why) = &later_epoch {
+        eprintln!("Do not start broker {broker}: {why}.");
+    }
+    let empty = Vec::from_iter(folders.empty_leaders().map(|it| it.to_string()));
+    if !empty.is_empty() {
+        eprintln!(
+            "Broker {broker} has no folder for {} partition(s) that it could lead: {}.\nThe other replicas would then delete their records. Check \
+             that you have given all of its log.dirs. If so, keep it stopped until other brokers lead them: see docs/guide/elect.md. A \
+             partition that has no records on any broker needs nothing.",
+            empty.len(),
+            empty.join(", ")
+        );
+    }
+    let is_clean = strays.is_empty() && later_epoch.is_none() && empty.is_empty();
+    if is_clean {
+        eprintln!(
+            "The folders of broker {broker} fit the quorum. Their records were not compared with other replicas."
+        );
+    }
+    is_clean
+}

@@ -1,0 +1,238 @@
+//! Compares the folders in a stopped broker's log directories with the metadata of its quorum.
+
+use quorate_base::{NodeId, RECOVERY_EPOCH_GAP, Uuid};
+use quorate_metadata::Image;
+use quorate_ops::last_replicas::{is_known_directory, is_next_leader, replicas};
+use quorate_ops::what_if::TopicPartition;
+use quorate_storage::{
+    EPOCH_CHECKPOINT, FileDisk, META_PROPERTIES, MetaProperties, PARTITION_METADATA, parse_epochs,
+    topic_in_partition_metadata,
+};
+use std::collections::{BTreeMap, BTreeSet};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+/// Kafka shortens the topic's name in a stray, so that the whole name has at most 255 characters.
+const STRAY_TOPIC_MAX: usize = 200;
+
+/// What a log directory had at one moment.
+#[derive(Clone, Debug)]
+pub struct Listing {
+    dir: PathBuf,
+    /// Its file system.
+    pub(super) device: Option<u64>,
+    /// `None` if it was not formatted.
+    id: Option<Uuid>,
+    /// The topic id of each folder that has one. Kafka sets a folder aside unless it has the right one.
+    folders: BTreeMap<String, Uuid>,
+    /// The names of the folders that it has set aside, by topic id and partition. Kafka never deletes them, so some may be years old.
+    strays: BTreeMap<(Uuid, i32), Vec<String>>,
+}
+
+impl Listing {
+    /// `None` if the directory has failed, or if `earlier` still describes it. Files that appear later may be half of a copy. Only a disk
+    /// that is mounted has all its files at once.
+    pub fn read(dir: &Path, earlier: Option<&Listing>) -> Option<Listing> {
+        if fs::read(dir.join(META_PROPERTIES)).is_err_and(|it| it.kind() != io::ErrorKind::NotFound)
+        {
+            return None;
+        }
+        // Kafka may accept a file that is not valid here.
+        let id = MetaProperties::load(&FileDisk, dir).ok().flatten().and_then(|it| it.directory_id);
+        let device = dir.ancestors().find_map(|it| Some(fs::metadata(it).ok()?.dev()));
+        let was_emptied = |it: &Listing| it.id.is_some() && id.is_none();
+        if earlier.is_some_and(|it| it.device == device && !was_emptied(it)) {
+            return None;
+        }
+        let folders = folders_in(dir);
+        Some(Listing { dir: dir.to_owned(), device, id, strays: strays_among(&folders), folders })
+    }
+
+    /// The folders in which Kafka has set this partition aside.
+    fn strays_of(&self, partition: &TopicPartition, topic: Uuid) -> Vec<PathBuf> {
+        let key = (topic, partition.partition);
+        let mut all =
+            Vec::from_iter(self.strays.get(&key).into_iter().flatten().map(|it| self.dir.join(it)));
+        // If another topic has taken the name, `mv` without -T puts the folder inside that one.
+        if let Some((namesake, _)) = self.namesake(partition, topic) {
+            let inside = strays_among(&folders_in(&namesake)).remove(&key);
+            all.extend(inside.into_iter().flatten().map(|it| namesake.join(it)));
+        }
+        all
+    }
+
+    /// The folder of another topic with this partition's name, and the id of that topic.
+    fn namesake(&self, partition: &TopicPartition, topic: Uuid) -> Option<(PathBuf, Uuid)> {
+        let name = partition.to_string();
+        let other = self.folders.get(&name).filter(|it| **it != topic)?;
+        Some((self.dir.join(name), *other))
+    }
+}
+
+/// The topic id of each folder that has one.
+fn folders_in(dir: &Path) -> BTreeMap<String, Uuid> {
+    let replica = |it: fs::DirEntry| {
+        let text = fs::read_to_string(it.path().join(PARTITION_METADATA)).ok()?;
+        let topic = topic_in_partition_metadata(&text)?.parse().ok()?;
+        Some((it.file_name().into_string().ok()?, topic))
+    };
+    fs::read_dir(dir).into_iter().flatten().flatten().filter_map(replica).collect()
+}
+
+fn strays_among(folders: &BTreeMap<String, Uuid>) -> BTreeMap<(Uuid, i32), Vec<String>> {
+    let mut strays = BTreeMap::<_, Vec<_>>::new();
+    for (name, topic) in folders {
+        if let Some(partition) = stray_partition(name) {
+            strays.entry((*topic, partition)).or_default().push(name.clone());
+        }
+    }
+    strays
+}
+
+/// The partition's number in `NAME-PARTITION.ID-stray`. Kafka shortens a long NAME.
+fn stray_partition(folder: &str) -> Option<i32> {
+    let (replica, _) = folder.strip_suffix("-stray")?.rsplit_once('.')?;
+    replica.rsplit_once('-')?.1.parse().ok()
+}
+
+/// The last leader epoch that the broker has noted in a partition's folder.
+fn last_epoch(folder: &Path) -> Option<i32> {
+    let text = fs::read_to_string(folder.join(EPOCH_CHECKPOINT)).ok()?;
+    Some(parse_epochs(&text).ok()?.pop()?.0)
+}
+
+/// The name and the size of a folder's last segment. A name is the first offset, with leading zeros.
+fn last_segment(folder: &Path) -> Option<(String, u64)> {
+    let segment = |it: fs::DirEntry| {
+        let name = it.file_name().into_string().ok().filter(|it| it.ends_with(".log"))?;
+        Some((name, it.metadata().ok()?.len()))
+    };
+    fs::read_dir(folder).ok()?.flatten().filter_map(segment).max()
+}
+
+/// A replica that the broker has set aside, although its quorum has it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Stray {
+    /// Its partition.
+    pub partition: TopicPartition,
+    /// Its folder.
+    pub folder: PathBuf,
+    /// The renames that put it back, in order, each with the old and the new path. None deletes anything.
+    pub renames: Vec<(PathBuf, PathBuf)>,
+}
+
+/// The log directories of a stopped broker, next to the metadata of its quorum.
+pub struct Folders<'a> {
+    image: &'a Image,
+    broker: NodeId,
+    /// `None` for a directory that has failed.
+    listings: &'a [Option<Listing>],
+    /// The quorum knows other directories than these. It forgets one that has failed, so a new one may also stand for a loss.
+    have_disks_changed: bool,
+}
+
+impl<'a> Folders<'a> {
+    /// `listings` has an entry for each of the broker's `log.dirs`.
+    pub fn new(image: &'a Image, broker: NodeId, listings: &'a [Option<Listing>]) -> Folders<'a> {
+        let present = BTreeSet::from_iter(listings.iter().flatten().filter_map(|it| it.id));
+        let registered = image.cluster.broker(broker).map_or(&[][..], |it| &it.directories);
+        let assigned = replicas(image, broker).filter_map(|(_, it)| it.directory_on(broker));
+        let mut known =
+            assigned.chain(registered.iter().copied()).filter(|it| is_known_directory(*it));
+        let has_lost_disk = known.any(|it| !present.contains(&it));
+        let has_new_disk =
+            !registered.is_empty() && present.iter().any(|it| !registered.contains(it));
+        Folders { image, broker, listings, have_disks_changed: has_lost_disk || has_new_disk }
+    }
+
+    /// Whether the broker has had this replica in that directory, and would create it again, empty.
+    pub(super) fn lacks(&self, partition: &TopicPartition, directory: Uuid) -> bool {
+        self.has_no_folder(partition)
+            && (self.is_gone(directory) || self.stray(partition, directory).is_some())
+    }
+
+    /// False while a directory has failed, because Kafka creates no replica again then.
+    fn has_no_folder(&self, partition: &TopicPartition) -> bool {
+        let (name, topic) = (partition.to_string(), self.topic_id(partition));
+        self.listings
+            .iter()
+            .all(|it| it.as_ref().is_some_and(|it| it.folders.get(&name) != topic.as_ref()))
+    }
+
+    fn topic_id(&self, partition: &TopicPartition) -> Option<Uuid> {
+        self.image.topics.by_name(&partition.topic).map(|it| it.id)
+    }
+
+    /// A broker with several disks reports the directory of a moved replica only at its next start. Until then, it may be any.
+    fn is_gone(&self, directory: Uuid) -> bool {
+        match is_known_directory(directory) {
+            true => self.listings.iter().flatten().all(|it| it.id != Some(directory)),
+            false => self.have_disks_changed,
+        }
+    }
+
+    /// A stray on another disk than the replica's is a former replica. It lacks all later records.
+    fn stray(&self, partition: &TopicPartition, directory: Uuid) -> Option<Stray> {
+        let topic = self.topic_id(partition)?;
+        let may_be_home = |it: &&Listing| match is_known_directory(directory) {
+            true => it.id == Some(directory),
+            false => !self.have_disks_changed,
+        };
+        let all = self.listings.iter().flatten().filter(may_be_home).flat_map(|home| {
+            home.strays_of(partition, topic).into_iter().map(move |folder| (home, folder))
+        });
+        let (home, folder) = all.max_by_key(|(_, it)| (last_epoch(it), last_segment(it)))?;
+        let (mut from, mut renames) = (folder.clone(), Vec::new());
+        for (namesake, id) in
+            self.listings.iter().flatten().filter_map(|it| it.namesake(partition, topic))
+        {
+            let (name, index) = (&partition.topic, partition.partition);
+            let aside = format!("{name:.STRAY_TOPIC_MAX$}-{index}.{:032x}-stray", id.as_u128());
+            let aside = namesake.with_file_name(aside);
+            if let Ok(inside) = folder.strip_prefix(&namesake) {
+                from = aside.join(inside);
+            }
+            renames.push((namesake, aside));
+        }
+        renames.push((from, home.dir.join(partition.to_string())));
+        Some(Stray { partition: partition.clone(), folder, renames })
+    }
+
+    /// The replicas that the broker has set aside and should get back.
+    pub fn strays(&self) -> impl Iterator<Item = Stray> {
+        let missing =
+            replicas(self.image, self.broker).filter(|(name, _)| self.has_no_folder(name));
+        missing.filter_map(|(name, it)| self.stray(&name, it.directory_on(self.broker)?))
+    }
+
+    /// The partitions that the broker could lead with an empty log, even after it has got its strays back.
+    pub fn empty_leaders(&self) -> impl Iterator<Item = TopicPartition> {
+        replicas(self.image, self.broker).filter_map(|(name, it)| {
+            let is_empty = is_next_leader(it, self.broker)
+                && self.has_no_folder(&name)
+                && self.stray(&name, it.directory_on(self.broker)?).is_none();
+            is_empty.then_some(name)
+        })
+    }
+
+    /// What to do if the broker has followed a restored or recovered quorum that was given up since.
+    ///
+    /// Kafka's followers copy no batch with a later epoch than their leader's, and log nothing. Kafka forgets that epoch when it leads,
+    /// and after that no recovery helps.
+    pub fn later_epoch(&self) -> Option<String> {
+        replicas(self.image, self.broker).find_map(|(name, it)| {
+            let (folder, topic) = (name.to_string(), self.topic_id(&name)?);
+            let home = self.listings.iter().flatten().find(|it| it.folders.get(&folder) == Some(&topic))?;
+            let (last, current) = (last_epoch(&home.dir.join(folder))?, it.leader_epoch());
+            // The epochs of two restores differ only by the seconds between them.
+            (last > current && last >= RECOVERY_EPOCH_GAP).then(|| {
+                format!(
+                    "partition {name} has leader epoch {last} on this broker, but {current} in the quorum. The broker has run with a restored or \
+                     recovered quorum. If it started now, partitions that got records there could never be replicated again. Raise the epochs first: \
+                     see \"Brokers have run with the wrong quorum\" in docs/guide/recover.md"
+                )
+            })
+        })
+    }
+}
