@@ -13,6 +13,7 @@ use crate::{lockout, peers, running_brokers, stale_brokers};
 use clap::Command;
 use quorate_base::{Attempt, NodeId, Offset, Prng, ReplicaKey, utc_text};
 use quorate_client::Options;
+use quorate_client::host_port;
 use quorate_config::StorageConfig;
 use quorate_inspect::recover::{Answer, probe};
 use quorate_inspect::{InspectOptions, inspect};
@@ -299,7 +300,7 @@ fn new_voters(
 /// A text that is equal on all controllers of the new quorum. Static voters may know each other by different addresses.
 fn describe_quorum(cluster_id: &str, voters: &InitialVoters, config: &StorageConfig) -> String {
     let describe = |it: &Voter| {
-        let addresses = it.endpoints.iter().map(|it| format!(" {}:{}", it.host, it.port));
+        let addresses = it.endpoints.iter().map(|it| format!(" {}", host_port(&it.host, it.port)));
         format!(
             "{} {}{}",
             it.key.id,
@@ -401,7 +402,7 @@ fn check_nobody_is_alive(
     let (known, image) = (&log.voters, log.image.as_ref().filter(|_| log.voters.is_none()));
     let registered = image.into_iter().flat_map(|it| peers::registered(&it.image));
     let voters = known.iter().flat_map(|it| &it.voters).chain(new_voters).flat_map(|voter| {
-        let address = |it: &VoterEndpoint| quorate_client::host_port(&it.host, it.port);
+        let address = |it: &VoterEndpoint| host_port(&it.host, it.port);
         voter.endpoints.iter().map(move |it| (Some(voter.key.id), address(it)))
     });
     let configured =

@@ -3,6 +3,7 @@
 use crate::finding::{Finding, Severity};
 use crate::inspection::Inspection;
 use quorate_base::OffsetAndEpoch;
+use quorate_config::address::HostPort;
 use quorate_protocol::control::Voter;
 use quorate_storage::ElectionState;
 use serde_json::{Value, json};
@@ -245,8 +246,11 @@ impl Finding {
 
 /// `ID-DIRECTORY at HOST:PORT`.
 pub(crate) fn voter_text(voter: &Voter) -> String {
-    let at: Vec<String> =
-        voter.endpoints.iter().map(|it| format!("{}://{}:{}", it.name, it.host, it.port)).collect();
+    let at: Vec<String> = voter
+        .endpoints
+        .iter()
+        .map(|it| format!("{}://{}", it.name, HostPort { host: &it.host, port: it.port }))
+        .collect();
     format!("{} at {}", voter.key, if at.is_empty() { "?".to_owned() } else { at.join(" ") })
 }
 

@@ -2,6 +2,7 @@
 
 use crate::names::{self, quota_entity};
 use quorate_base::Uuid;
+use quorate_config::address::HostPort;
 use quorate_metadata::{
     Broker, ConfigResource, ControllerRegistration, DelegationToken, Image, Listener, LogEvent,
     LogEventKind, Partition, QuotaEntity, StandardAcl, Str, Topic,
@@ -52,7 +53,8 @@ pub fn changes(event: &LogEvent) -> Vec<Change> {
 fn voters(voters: &[Voter]) -> Value {
     let shown = voters.iter().map(|it| {
         let endpoints = it.endpoints.iter();
-        let endpoints = endpoints.map(|it| format!("{}://{}:{}", it.name, it.host, it.port));
+        let endpoints = endpoints
+            .map(|it| format!("{}://{}", it.name, HostPort { host: &it.host, port: it.port }));
         let directory = it.key.directory_id.map(|it| it.to_string());
         (
             it.key.id.to_string(),
@@ -170,7 +172,9 @@ pub fn quota_key(entity: &QuotaEntity) -> String {
 }
 
 fn listeners(all: &[Listener]) -> Vec<String> {
-    all.iter().map(|it| format!("{}://{}:{}", it.name, it.host, it.port)).collect()
+    all.iter()
+        .map(|it| format!("{}://{}", it.name, HostPort { host: &it.host, port: it.port }))
+        .collect()
 }
 
 fn broker(it: &Broker) -> Value {

@@ -140,7 +140,7 @@ fn warn_of_others(cluster: &mut Cluster, named: &[Target], lost: &[NodeId]) -> R
     }
     outln!(
         "Topics that this user may not describe were not checked. Before you start a lost broker, quorate explain partitions must show no \
-         partition of its lost disks without a leader"
+         partition of its lost disks without a leader, except those that have lost all replicas"
     );
     Ok(())
 }
@@ -252,7 +252,7 @@ fn advice(target: &Target, obstacle: &Obstacle, lost: &[NodeId]) -> String {
              have lost it for good in --lost-brokers",
             list(ids)
         ),
-        Obstacle::NoReplica => "no running broker has a replica".to_owned(),
+        Obstacle::NoReplica => "no running broker has a replica. If all its replicas are lost, so are its records. Such a partition begins empty when a lost broker starts, and is no reason to wait".to_owned(),
         Obstacle::Preferred(id) => format!(
             "the controller prefers broker {id}, although it may lack records. Stop it NOW: it can become the leader at any moment. Then {}",
             for_this_partition(target, &[*id], lost)

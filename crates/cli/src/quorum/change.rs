@@ -152,8 +152,11 @@ pub fn add(args: &Parsed) -> Result<(), Failure> {
         None => from_options(args)?,
     };
     let (id, directory) = (voter.id, voter.directory_id);
-    let endpoints: Vec<String> =
-        voter.listeners.iter().map(|l| format!("{}://{}:{}", l.name, l.host, l.port)).collect();
+    let endpoints: Vec<String> = voter
+        .listeners
+        .iter()
+        .map(|l| format!("{}://{}", l.name, host_port(&l.host, l.port)))
+        .collect();
     let what = format!("controller {id} with directory id {directory} and endpoints: ");
     let what = what + &endpoints.join(", ");
     let mut described = several::describe_only_one(&quorum)?;

@@ -1,6 +1,7 @@
 //! The preview and the final report of `quorate recover`.
 
 use quorate_base::{NodeId, UtcDate};
+use quorate_client::host_port;
 use quorate_inspect::recover::{NewVoters, Plan, ProbeResult, RecoveryResult};
 use quorate_protocol::control::Voter;
 use std::collections::BTreeSet;
@@ -209,8 +210,11 @@ fn written_at(last_record_ms: Option<i64>) -> String {
 }
 
 fn voter(voter: &Voter) -> String {
-    let at: Vec<String> =
-        voter.endpoints.iter().map(|it| format!("{}://{}:{}", it.name, it.host, it.port)).collect();
+    let at: Vec<String> = voter
+        .endpoints
+        .iter()
+        .map(|it| format!("{}://{}", it.name, host_port(&it.host, it.port)))
+        .collect();
     format!("{} at {}", voter.key, at.join(" "))
 }
 
@@ -304,7 +308,7 @@ fn next_steps(plan: &Plan, removed: &[String]) -> Vec<String> {
     };
     let addresses = voters.iter().flat_map(|voter| {
         let at = voter.endpoints.first()?;
-        Some((voter.key.id, quorate_client::host_port(&at.host, at.port)))
+        Some((voter.key.id, host_port(&at.host, at.port)))
     });
     let addresses: Vec<(NodeId, String)> = addresses.collect();
     let has_moved = addresses.iter().any(|it| !plan.old_addresses.contains(it));

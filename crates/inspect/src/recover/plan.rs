@@ -419,7 +419,11 @@ fn pick_voters(
                 min_kraft_version: 0,
                 max_kraft_version: kraft_version,
             },
-            None => return wrong(format!("node {id} was no voter; add it when there is a leader")),
+            None => {
+                return wrong(format!(
+                    "node {id} was no voter; add it when there is a leader. If the best log is that of a mistaken recovery, leave its directory out"
+                ));
+            }
         };
         if id == target.key.id {
             if target.key.directory_id.is_none() {

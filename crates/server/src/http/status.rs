@@ -5,6 +5,7 @@ use super::levels;
 use super::state::HttpState;
 use crate::driver::meter::CoreView;
 use quorate_base::{NodeId, Now, OffsetAndEpoch, Time};
+use quorate_client::host_port;
 use quorate_raft::ReplicaStatus;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -118,7 +119,7 @@ fn metadata_version(state: &HttpState, view: &CoreView) -> Value {
 /// For the commands in advice.
 fn own_address(state: &HttpState) -> String {
     let listener = state.identity.listeners.first();
-    listener.map_or_else(|| "HOST:PORT".to_owned(), |it| format!("{}:{}", it.host, it.port))
+    listener.map_or_else(|| "HOST:PORT".to_owned(), |it| host_port(&it.host, it.port))
 }
 
 fn may_stop(state: &HttpState, view: &CoreView, now: Now) -> Value {

@@ -3,6 +3,7 @@
 
 use super::recent_events::{FENCED, SHUTS_DOWN};
 use super::state::HttpState;
+use quorate_client::host_port;
 use quorate_controller::explain::{ReassignmentBlocker, reassignment_blockers};
 use quorate_metadata::{Broker, Image, Listener, Partition};
 use serde_json::{Value, json};
@@ -130,7 +131,7 @@ fn broker(state: &HttpState, image: &Image, it: &Broker) -> Value {
 /// A broker chooses these texts. JSON would make each control character six times as long.
 fn listeners(all: &[Listener]) -> Vec<String> {
     let shown = |it: &Listener| {
-        format!("{}://{}:{}", it.name, it.host, it.port).replace(char::is_control, "?")
+        format!("{}://{}", it.name, host_port(&it.host, it.port)).replace(char::is_control, "?")
     };
     let more = all.len().checked_sub(LISTENERS_MAX).filter(|it| *it > 0);
     let more = more.map(|count| format!("and {count} more"));
