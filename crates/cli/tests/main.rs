@@ -20,6 +20,7 @@ mod fsck;
 mod full_disk;
 mod going_back;
 mod history;
+mod host_names;
 mod hostile_requests;
 mod http;
 mod lost_authorizer;

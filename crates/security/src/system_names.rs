@@ -8,8 +8,14 @@ use std::net::{IpAddr, ToSocketAddrs};
 use std::time::{Duration, Instant};
 
 /// Asks the operating system, without a timeout. If an outage may have caused the error, [`is_name_server_failure`] usually says so.
+///
+/// IPv4 addresses come first, as in Java. Kafka listens at a name's first address, and its brokers call a controller only there.
 pub fn ask_system(name: &str) -> io::Result<Vec<IpAddr>> {
-    let ask = |name: &str| Ok((name, 0).to_socket_addrs()?.map(|it| it.ip()).collect());
+    let ask = |name: &str| {
+        let mut all = Vec::from_iter((name, 0).to_socket_addrs()?.map(|it| it.ip()));
+        all.sort_by_key(IpAddr::is_ipv6);
+        Ok(all)
+    };
     let began = Instant::now();
     ask(name).map_err(|error| match is_name_server_failure(&error) {
         true => error,

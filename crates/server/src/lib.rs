@@ -14,6 +14,7 @@ pub mod metrics;
 pub mod net;
 mod node_config;
 mod observations;
+mod own_name;
 pub mod random;
 mod ready_line;
 mod renewals;

@@ -28,11 +28,12 @@ use crate::net::security::{Security, SecurityError, SharedCredentials, load_tls}
 use crate::net::voter_calls::VoterCalls;
 use crate::node_config::{authorizer_config, node_config, topic_defaults};
 use crate::observations::{ObservationsFile, ObservationsWriter};
+use crate::own_name::advertised_host;
 use crate::ready_line::print_when_ready;
 use crate::renewals::{self, SettingsFile};
 use crate::risks::Risks;
 use crate::runtimes::Runtimes;
-use crate::signals::shut_down_on_signal;
+use crate::signals::{exit_on_signal, shut_down_on_signal};
 use crate::telemetry::Telemetry;
 use crate::zk_migration::{self, NodeAccess};
 use crate::{logging, random};
@@ -41,6 +42,7 @@ use quorate_config::address::Listener;
 use quorate_config::{ConfigError, Properties, ServerConfig, combined};
 use quorate_metadata::Image;
 use quorate_node_io::VoteFiles;
+use quorate_security::files::is_disk_failure;
 use quorate_storage::{
     Disk, FileDisk, LogConfig, METADATA_DIR, NodeDir, NodeDirConfig, Retention, StorageError,
     open_node_dir, read_properties,
@@ -51,6 +53,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use thiserror::Error;
 use tokio::sync::watch;
+use tokio::task::AbortHandle;
 
 /// How long open connections can finish after the node has ended.
 const LAST_ANSWERS: Duration = Duration::from_millis(200);
@@ -89,6 +92,8 @@ impl StartError {
     /// The exit code of the process.
     pub fn exit_code(&self) -> i32 {
         match self {
+            // A service manager does not try again after a wrong configuration.
+            StartError::Security(why) if is_disk_failure(&why.to_string()) => exit::FAILED,
             StartError::Config(_) | StartError::Security(_) => exit::USAGE,
             StartError::Storage(error) => error.exit_code(),
             StartError::Listen { .. } | StartError::System(_) => exit::FAILED,
@@ -148,6 +153,7 @@ fn start_and_wait(
     let mut prng = Prng::new(random::seed()?);
     let disk = DeletesLater::start(disk)?;
     let runtimes = Runtimes::start()?;
+    let early_exit = exit_on_signal(&runtimes.signals);
     // Health checks must see that the node is starting.
     let early_http = runtimes.http.block_on(serve_http(&config));
     let dir = open_node_dir(disk, &dir_config(&config), &mut prng, wall_ms())?;
@@ -183,7 +189,7 @@ fn start_and_wait(
                     telemetry,
                 )
             });
-            Ok(server.serve(runtimes, bound, config.node_id, broker.transpose()?))
+            Ok(server.serve(runtimes, bound, config.node_id, broker.transpose()?, early_exit))
         }
         Err(error) => {
             runtimes.end(Duration::ZERO, || ());
@@ -277,15 +283,6 @@ fn snapshot_written_ms(path: &Path) -> Option<i64> {
     let modified = std::fs::metadata(path).ok()?.modified().ok()?;
     let since = modified.duration_since(std::time::UNIX_EPOCH).ok()?;
     i64::try_from(since.as_millis()).ok()
-}
-
-/// The listener's host, or the machine's host name if it has none.
-pub(crate) fn advertised_host(listener: &Listener) -> String {
-    if !listener.host.is_empty() {
-        return listener.host.clone();
-    }
-    let name = nix::unistd::gethostname().ok().and_then(|name| name.into_string().ok());
-    name.unwrap_or_else(|| "localhost".to_owned())
 }
 
 /// The listeners that other nodes connect to. If port 0 is configured, uses the actual port.
@@ -523,10 +520,12 @@ impl Server {
         bound: Vec<BoundListener>,
         node_id: NodeId,
         broker: Option<SupervisedBroker>,
+        early_exit: Option<AbortHandle>,
     ) -> i32 {
         let runtime = &runtimes.listeners;
         let telemetry = self.context.telemetry.clone();
         shut_down_on_signal(&runtimes.signals, self.queue.clone(), telemetry.clone(), broker);
+        early_exit.inspect(AbortHandle::abort);
         runtime.spawn(print_when_ready(self.views, node_id, self.listeners));
         for bound in bound {
             runtime.spawn(accept::accept(self.context.clone(), bound));

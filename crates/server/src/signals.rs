@@ -10,9 +10,29 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::task::AbortHandle;
 
 /// How long the core thread can take to end after a second stop signal.
 const LAST_CHANCE: Duration = Duration::from_secs(2);
+
+/// Lets SIGTERM and SIGINT end a start. They do that by default, but the first process of a container gets only the signals that it
+/// handles. Abort the returned task once [`shut_down_on_signal`] has returned.
+pub(crate) fn exit_on_signal(runtime: &Runtime) -> Option<AbortHandle> {
+    if std::process::id() != 1 {
+        return None;
+    }
+    let _runtime = runtime.enter();
+    let (mut term, mut int) =
+        (signal(SignalKind::terminate()).ok()?, signal(SignalKind::interrupt()).ok()?);
+    let task = runtime.spawn(async move {
+        tokio::select! {
+            _ = term.recv() => {}
+            _ = int.recv() => {}
+        }
+        std::process::exit(exit::FAILED)
+    });
+    Some(task.abort_handle())
+}
 
 /// SIGTERM, SIGINT and SIGHUP start a clean shutdown: a leader resigns first. A second signal ends the process
 /// within seconds. The handlers are installed when this returns, and so before the server says that it is ready.

@@ -3,7 +3,7 @@
 use super::resolver::Resolver;
 use super::{ConnectionContext, connection};
 use quorate_config::SocketSizes;
-use quorate_config::address::Listener;
+use quorate_config::address::{Listener, is_all_interfaces};
 use quorate_metadata::Str;
 use quorate_security::names::is_name_server_failure;
 use std::io;
@@ -106,10 +106,10 @@ async fn bind_once(
     Err(last)
 }
 
-/// All interfaces: an IPv6 socket that also accepts IPv4, or only IPv4 if the system has no IPv6.
+/// All interfaces: an IPv6 socket that also accepts IPv4, or only IPv4 if the system has no IPv6. Java does that for `0.0.0.0` too.
 async fn addresses(listener: &Listener, names: &Resolver) -> io::Result<Vec<SocketAddr>> {
     let any_v4 = IpAddr::from([0, 0, 0, 0]);
-    if listener.host.is_empty() {
+    if is_all_interfaces(&listener.host) {
         let any_v6 = IpAddr::V6(Ipv6Addr::UNSPECIFIED);
         return Ok([any_v6, any_v4].map(|ip| SocketAddr::new(ip, listener.port)).to_vec());
     }
@@ -121,6 +121,10 @@ async fn addresses(listener: &Listener, names: &Resolver) -> io::Result<Vec<Sock
 fn open(address: SocketAddr, sizes: SocketSizes) -> io::Result<TcpListener> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
     socket.set_reuseaddr(true)?;
+    if address.is_ipv6() {
+        // The default depends on `net.ipv6.bindv6only`.
+        socket2::SockRef::from(&socket).set_only_v6(false)?;
+    }
     // Accepted sockets inherit these. Without them, the system buffers megabytes for each, which count towards a container's limit.
     sizes.receive_buffer.map(|bytes| socket.set_recv_buffer_size(bytes)).transpose()?;
     sizes.send_buffer.map(|bytes| socket.set_send_buffer_size(bytes)).transpose()?;

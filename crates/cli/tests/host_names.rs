@@ -1,0 +1,65 @@
+//! A file means the same addresses to Quorate as to Kafka, and a start that cannot go on ends in the right way.
+
+use crate::full_disk::run_isolated;
+
+/// Defines `serve LISTENER`, which starts an only voter and waits until it is ready. The machine is `ctl`, with two addresses.
+const MACHINE: &str = r#"
+set -eu; cd "$1"; ip link set lo up; ip address add 198.51.100.1/24 dev lo
+printf '::1 both\n127.0.0.1 both\n198.51.100.1 ctl.dc1.example ctl\n' > hosts; mount --bind hosts /etc/hosts
+configure() {
+    printf 'process.roles=controller\nnode.id=1\ncontroller.listener.names=C\nlog.dirs=data\n' > file
+    printf 'controller.quorum.voters=1@ctl:9093\n' >> file; printf '%s\n' "$@" >> file
+    "$0" storage format -t AAAAAAAAQACAAAAAAAAAAA -c file > /dev/null
+}
+serve() {
+    configure "$@"
+    exec 3< <(exec unshare --uts bash -c 'hostname ctl; exec "$0" server file' "$0")
+    read -r ready <&3; echo "$ready" >&2
+}
+accepts() { : < "/dev/tcp/$1/9093"; }
+has_ipv6() { ip -6 address show dev lo | grep -q ::1; }
+"#;
+
+fn run(script: &str) -> String {
+    run_isolated(&format!("{MACHINE}{script}"))
+}
+
+#[test]
+fn name_with_both_addresses_listens_on_ipv4() {
+    run("serve listeners=C://both:9093; accepts 127.0.0.1");
+}
+
+#[test]
+fn all_interfaces_means_ipv4_and_ipv6() {
+    run("if has_ipv6; then echo 1 > /proc/sys/net/ipv6/bindv6only; fi
+         serve listeners=C://0.0.0.0:9093 advertised.listeners=C://ctl:9093
+         accepts 127.0.0.1; if has_ipv6; then accepts ::1; fi");
+}
+
+#[test]
+fn listener_without_host_advertises_the_full_name() {
+    let ready = run("serve listeners=C://:9093");
+    assert!(ready.contains("C://ctl.dc1.example:9093"), "{ready}");
+}
+
+/// Reading the start of `/proc/self/mem` fails with EIO. The unit does not restart after exit code 2.
+#[test]
+fn store_on_a_failing_disk_is_no_wrong_configuration() {
+    let log = run(r#"
+        mount -t proc proc /proc
+        configure listeners=C://ctl:9093 listener.security.protocol.map=C:SSL ssl.{key,trust}store.{type=PEM,location=/proc/self/mem}
+        "$0" server file || echo "exit code $?" >&2"#);
+    assert!(log.contains("/proc/self/mem") && log.contains("exit code 1"), "{log}");
+}
+
+/// The start waits for a pipe. The writer's `open` returns once the server has opened it.
+#[test]
+fn first_process_of_a_container_stops_during_its_start() {
+    run(r#"
+        configure listeners=C://ctl:9093
+        mkdir -p data/__cluster_metadata-0; mkfifo data/__cluster_metadata-0/quorum-state
+        unshare --pid --fork bash -c '
+            (exec 3> data/__cluster_metadata-0/quorum-state; kill -TERM 1; sleep 30) &
+            exec "$0" server file' "$0" || code=$?
+        [ $code = 1 ] && [ $SECONDS -lt 30 ]"#);
+}
