@@ -25,8 +25,17 @@ fn run(script: &str) -> String {
 }
 
 #[test]
-fn name_with_both_addresses_listens_on_ipv4() {
-    run("serve listeners=C://both:9093; accepts 127.0.0.1");
+fn name_with_both_addresses_listens_on_both() {
+    run("serve listeners=C://both:9093; accepts 127.0.0.1; if has_ipv6; then accepts ::1; fi");
+}
+
+/// ACLs and firewalls name the addresses from which Kafka's controllers have called.
+#[test]
+fn name_with_both_addresses_is_called_over_ipv4() {
+    let log = run(r#"
+        serve listeners=C://:9093; "$0" quorum -b both:9093 status > /dev/null
+        ss -Htn state all dport = 9093 >&2"#);
+    assert!(log.contains("127.0.0.1:9093") && !log.contains("[::1]:9093"), "{log}");
 }
 
 #[test]

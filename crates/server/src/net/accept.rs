@@ -35,12 +35,18 @@ pub struct BoundListener {
     /// The actual address. It has the port number if port 0 was configured.
     pub address: SocketAddr,
     socket: TcpListener,
+    /// For a name with IPv4 and IPv6 addresses. Brokers call only the kind that their JVM prefers.
+    second: Option<TcpListener>,
 }
 
 impl BoundListener {
     /// Waits for the next connection.
     pub async fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
-        self.socket.accept().await
+        let Some(second) = &self.second else { return self.socket.accept().await };
+        tokio::select! {
+            accepted = self.socket.accept() => accepted,
+            accepted = second.accept() => accepted,
+        }
     }
 }
 
@@ -94,12 +100,19 @@ async fn bind_once(
     names: &Resolver,
 ) -> io::Result<BoundListener> {
     let mut last = io::Error::new(io::ErrorKind::NotFound, "the host has no address");
-    for address in addresses(listener, names).await? {
-        match open(address, sizes) {
+    let all = addresses(listener, names).await?;
+    for address in &all {
+        match open(*address, sizes) {
             Ok(socket) => {
                 let address = socket.local_addr()?;
-                return Ok(BoundListener { listener: listener.clone(), address, socket });
+                let second = all
+                    .iter()
+                    .filter(|it| it.is_ipv4() != address.is_ipv4() && !it.ip().is_unspecified())
+                    .find_map(|it| open(SocketAddr::new(it.ip(), address.port()), sizes).ok());
+                return Ok(BoundListener { listener: listener.clone(), address, socket, second });
             }
+            // Callers would reach the other program.
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse => return Err(error),
             Err(error) => last = error,
         }
     }
@@ -139,7 +152,7 @@ fn open(address: SocketAddr, sizes: SocketSizes) -> io::Result<TcpListener> {
 pub async fn accept(context: Arc<ConnectionContext>, bound: BoundListener) {
     let name = Str::from(bound.listener.name.as_str());
     loop {
-        match bound.socket.accept().await {
+        match bound.accept().await {
             Ok((stream, from)) => {
                 admit(&context, stream, from, name.clone());
                 // With thousands of connections it takes a while to find one to close. This lets other tasks run
