@@ -9,7 +9,7 @@ use quorate_base::NodeId;
 use quorate_client::{LiveImage, LiveOptions};
 use quorate_ops::names::shell_word;
 use quorate_server::broker::{Folders, Listing};
-use quorate_storage::{FileDisk, LOCK, MetaProperties, lock_holder, real_path};
+use quorate_storage::{FileDisk, LOCK, METADATA_DIR, MetaProperties, lock_holder, real_path};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -57,10 +57,14 @@ pub fn run(args: &Parsed) -> Result<(), Failure> {
         )));
     }
     let listings = Vec::from_iter(dirs.iter().map(|it| Listing::read(&real_path(it), None)));
-    match report(&Folders::new(image, broker, &listings), broker) {
-        true => Ok(()),
-        false => Err(Failure::failed("")),
+    let is_clean = report(&Folders::new(image, broker, &listings), broker);
+    for copy in dirs.iter().map(|it| it.join(METADATA_DIR)).filter(|it| it.exists()) {
+        eprintln!(
+            "{} was not compared. If the broker has run with another quorum, move that folder out of log.dirs before it starts.",
+            copy.display()
+        );
     }
+    if is_clean { Ok(()) } else { Err(Failure::failed("")) }
 }
 
 /// The cluster and the node of a log directory. Fails if its node runs.
@@ -80,37 +84,57 @@ fn owner(dir: &Path) -> Result<(String, NodeId), Failure> {
     Ok((meta.cluster_id, meta.node_id))
 }
 
+/// The shell commands that put strays back, and that keep Kafka from deleting their records.
+fn repairs(folders: &Folders<'_>) -> Vec<String> {
+    let word = |it: &Path| shell_word(&it.to_string_lossy());
+    let delete = |index: &PathBuf| format!("rm -f {}", word(index));
+    let mut commands = Vec::from_iter(folders.padded_indexes().map(|it| delete(&it)));
+    for stray in folders.strays() {
+        commands.extend(stray.padded_indexes.iter().map(delete));
+        commands.extend(
+            stray.renames.iter().map(|(from, to)| format!("mv -T {} {}", word(from), word(to))),
+        );
+    }
+    commands
+}
+
 /// Prints what is wrong. True if nothing is.
 fn report(folders: &Folders<'_>, broker: NodeId) -> bool {
-    let strays = Vec::from_iter(folders.strays());
-    if !strays.is_empty() {
+    let commands = repairs(folders);
+    if !commands.is_empty() {
         eprintln!(
-            "Broker {broker} has set {} partition(s) aside that the quorum has. Run these commands while it is stopped, and then check again:",
-            strays.len()
+            "Run these commands while broker {broker} is stopped, and then check again. They put back partitions that it has set aside, and \
+             delete indexes that would make Kafka take records for expired:"
         );
+        outln!("{}", commands.join("\n"));
     }
-    let word = |it: &Path| shell_word(&it.to_string_lossy());
-    for (from, to) in strays.iter().flat_map(|it| &it.renames) {
-        outln!("mv -T {} {}", word(from), word(to));
-    }
-    let later_epoch = folders.later_epoch();
-    if let Some(why) = &later_epoch {
-        eprintln!("Do not start broker {broker}: {why}.");
-    }
+    let mut problems = Vec::from_iter(folders.later_epoch());
+    problems.extend(folders.second_folders().map(|(stray, folder)| {
+        format!(
+            "{} has records of the same partition as {}. If that partition was created again, the stray has the earlier ones. If its replica \
+             was once moved away, the stray is out of date. Move the wrong one out of log.dirs, the same on all brokers, and check again",
+            stray.display(),
+            folder.display()
+        )
+    }));
     let empty = Vec::from_iter(folders.empty_leaders().map(|it| it.to_string()));
     if !empty.is_empty() {
-        eprintln!(
-            "Broker {broker} has no folder for {} partition(s) that it could lead: {}.\nThe other replicas would then delete their records. Check \
+        problems.push(format!(
+            "it has no folder for {} partition(s) that it could lead: {}.\nThe other replicas would then delete their records. Check \
              that you have given all of its log.dirs. If so, keep it stopped until other brokers lead them: see docs/guide/elect.md. A \
-             partition that has no records on any broker needs nothing.",
+             partition that has no records on any broker needs nothing",
             empty.len(),
             empty.join(", ")
-        );
+        ));
     }
-    let is_clean = strays.is_empty() && later_epoch.is_none() && empty.is_empty();
+    for why in &problems {
+        eprintln!("Do not start broker {broker}: {why}.");
+    }
+    let is_clean = commands.is_empty() && problems.is_empty();
     if is_clean {
         eprintln!(
-            "The folders of broker {broker} fit the quorum. Their records were not compared with other replicas."
+            "The folders of broker {broker} fit the quorum. Their records were not compared with other replicas. A missing replica can still \
+             lead after a forced election, or if the controllers' files allow unclean ones."
         );
     }
     is_clean

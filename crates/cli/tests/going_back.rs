@@ -293,10 +293,30 @@ fn check_broker_puts_strays_back_by_topic_id() {
 
     folder("orders-0.5f3c-stray", topic);
     folder("orders-0.77aa-stray", Uuid::from_u128(901));
+    let fill = |name: &str| {
+        for kind in ["log", "index", "timeindex"] {
+            fs::write(dir.join(format!("{name}/{:020}.{kind}", 0)), [0; 48]).unwrap();
+        }
+    };
+    fill("orders-0.5f3c-stray");
     let commands = check(&own.cluster_id, 11);
-    assert_eq!((commands.exit_code, commands.out.lines().count()), (1, 2), "{commands:?}");
+    assert_eq!((commands.exit_code, commands.out.lines().count()), (1, 4), "{commands:?}");
     assert!(Command::new("sh").args(["-ec", &commands.out]).status().unwrap().success());
     says(check(&own.cluster_id, 11), 0, "fit the quorum");
+    let has = |kind| dir.join(format!("orders-0/{:020}.{kind}", 0)).exists();
+    assert_eq!(["log", "index", "timeindex"].map(has), [true, false, false]);
+    fs::create_dir(dir.join("__cluster_metadata-0")).unwrap();
+    says(
+        check(&own.cluster_id, 11),
+        0,
+        "was not compared. If the broker has run with another quorum",
+    );
+
+    // A partition that is added again has the same topic id.
+    folder("orders-0.99bb-stray", topic);
+    says(check(&own.cluster_id, 11), 0, "fit the quorum");
+    fill("orders-0.99bb-stray");
+    says(check(&own.cluster_id, 11), 1, "99bb-stray has records of the same partition");
 
     fs::write(dir.join("orders-0/leader-epoch-checkpoint"), "0\n1\n63000000 0\n").unwrap();
     says(check(&own.cluster_id, 11), 1, "Raise the epochs first");

@@ -1,6 +1,7 @@
 //! Compares the folders in a stopped broker's log directories with the metadata of its quorum.
 
 use quorate_base::{NodeId, RECOVERY_EPOCH_GAP, Uuid};
+use quorate_controller::cluster_view::ClusterView;
 use quorate_metadata::Image;
 use quorate_ops::last_replicas::{is_known_directory, is_next_leader, replicas};
 use quorate_ops::what_if::TopicPartition;
@@ -9,12 +10,15 @@ use quorate_storage::{
     topic_in_partition_metadata,
 };
 use std::collections::{BTreeMap, BTreeSet};
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 /// Kafka shortens the topic's name in a stray, so that the whole name has at most 255 characters.
 const STRAY_TOPIC_MAX: usize = 200;
+
+/// Kafka repairs the logs of a directory without this file. Without it in each of its directories, a broker registers as after a crash.
+pub(super) const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 
 /// What a log directory had at one moment.
 #[derive(Clone, Debug)]
@@ -111,6 +115,19 @@ fn last_segment(folder: &Path) -> Option<(String, u64)> {
     fs::read_dir(folder).ok()?.flatten().filter_map(segment).max()
 }
 
+/// The indexes of a folder's last segment, if they still have the zeros that Kafka reserves while a log is open.
+///
+/// Kafka never closes a stray. After a clean stop, it trusts the last entry, takes the segment for one from 1970, and deletes it.
+fn padded_indexes(folder: &Path) -> Option<[PathBuf; 2]> {
+    let segment = folder.join(last_segment(folder)?.0);
+    let file = fs::File::open(segment.with_extension("timeindex")).ok()?;
+    // Two entries. The times in an index rise, so no real one ends with two zeros.
+    let mut end = [0; 24];
+    let at = file.metadata().ok()?.len().checked_sub(end.len() as u64)?;
+    file.read_exact_at(&mut end, at).ok()?;
+    (end == [0; 24]).then(|| ["index", "timeindex"].map(|it| segment.with_extension(it)))
+}
+
 /// A replica that the broker has set aside, although its quorum has it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Stray {
@@ -118,6 +135,8 @@ pub struct Stray {
     pub partition: TopicPartition,
     /// Its folder.
     pub folder: PathBuf,
+    /// Indexes in that folder that must be deleted first. Kafka builds them again.
+    pub padded_indexes: Vec<PathBuf>,
     /// The renames that put it back, in order, each with the old and the new path. None deletes anything.
     pub renames: Vec<(PathBuf, PathBuf)>,
 }
@@ -196,7 +215,8 @@ impl<'a> Folders<'a> {
             renames.push((namesake, aside));
         }
         renames.push((from, home.dir.join(partition.to_string())));
-        Some(Stray { partition: partition.clone(), folder, renames })
+        let padded_indexes = padded_indexes(&folder).map_or(Vec::new(), Vec::from);
+        Some(Stray { partition: partition.clone(), folder, padded_indexes, renames })
     }
 
     /// The replicas that the broker has set aside and should get back.
@@ -206,10 +226,45 @@ impl<'a> Folders<'a> {
         missing.filter_map(|(name, it)| self.stray(&name, it.directory_on(self.broker)?))
     }
 
-    /// The partitions that the broker could lead with an empty log, even after it has got its strays back.
+    /// The folder of this partition, and its directory.
+    fn folder(&self, partition: &TopicPartition) -> Option<(&Listing, PathBuf)> {
+        let (name, topic) = (partition.to_string(), self.topic_id(partition)?);
+        let home =
+            self.listings.iter().flatten().find(|it| it.folders.get(&name) == Some(&topic))?;
+        Some((home, home.dir.join(name)))
+    }
+
+    /// Strays of partitions that have a folder too, each with that folder. Either may have the records: the stray is a former replica, or
+    /// somebody has created the partition again.
+    pub fn second_folders(&self) -> impl Iterator<Item = (PathBuf, PathBuf)> {
+        replicas(self.image, self.broker).filter_map(|(name, _)| {
+            let (topic, (_, folder)) = (self.topic_id(&name)?, self.folder(&name)?);
+            let mut strays =
+                self.listings.iter().flatten().flat_map(|it| it.strays_of(&name, topic));
+            let has_records = |it: &PathBuf| {
+                last_segment(it)
+                    .is_some_and(|(name, size)| size > 0 || !name.starts_with(&"0".repeat(20)))
+            };
+            Some((strays.find(has_records)?, folder))
+        })
+    }
+
+    /// Indexes that must be deleted, in folders that were renamed or copied by hand. Otherwise Kafka deletes their records as expired.
+    pub fn padded_indexes(&self) -> impl Iterator<Item = PathBuf> {
+        let folders = replicas(self.image, self.broker).filter_map(|(name, _)| self.folder(&name));
+        let trusted = folders.filter(|(home, _)| home.dir.join(CLEAN_SHUTDOWN).exists());
+        trusted.filter_map(|(_, folder)| padded_indexes(&folder)).flatten()
+    }
+
+    /// The partitions that the broker could lead with an empty log, even after it has got its strays back. It cannot see whether the
+    /// controllers' files allow unclean elections.
     pub fn empty_leaders(&self) -> impl Iterator<Item = TopicPartition> {
-        replicas(self.image, self.broker).filter_map(|(name, it)| {
-            let is_empty = is_next_leader(it, self.broker)
+        let config = Default::default();
+        replicas(self.image, self.broker).filter_map(move |(name, it)| {
+            let topic = self.image.topics.by_name(&name.topic)?;
+            let takes_any =
+                ClusterView::new(self.image, &config).topic_rules(topic).unclean_election;
+            let is_empty = (takes_any || is_next_leader(it, self.broker))
                 && self.has_no_folder(&name)
                 && self.stray(&name, it.directory_on(self.broker)?).is_none();
             is_empty.then_some(name)
@@ -222,9 +277,7 @@ impl<'a> Folders<'a> {
     /// and after that no recovery helps.
     pub fn later_epoch(&self) -> Option<String> {
         replicas(self.image, self.broker).find_map(|(name, it)| {
-            let (folder, topic) = (name.to_string(), self.topic_id(&name)?);
-            let home = self.listings.iter().flatten().find(|it| it.folders.get(&folder) == Some(&topic))?;
-            let (last, current) = (last_epoch(&home.dir.join(folder))?, it.leader_epoch());
+            let (last, current) = (last_epoch(&self.folder(&name)?.1)?, it.leader_epoch());
             // The epochs of two restores differ only by the seconds between them.
             (last > current && last >= RECOVERY_EPOCH_GAP).then(|| {
                 format!(

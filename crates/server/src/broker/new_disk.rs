@@ -1,6 +1,6 @@
 //! Keeps a broker with a new disk from erasing the replicas of others (docs/guide/combined.md, "A broker has a new disk").
 
-use super::folders::{Folders, Listing};
+use super::folders::{CLEAN_SHUTDOWN, Folders, Listing};
 use quorate_base::NodeId;
 use quorate_controller::cluster_view::ClusterView;
 use quorate_ops::last_replicas::{
@@ -22,8 +22,6 @@ const LOST_PARTITIONS: &str = "quorate.lost-partitions";
 /// The operator creates this file to allow one start without the partitions that begin its lines. If it is empty, it means those that had
 /// only one replica.
 const ACCEPT_LOSS: &str = "quorate.accept-loss";
-/// Without this file in each of its directories, a broker registers as after a crash.
-const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 
 /// Decides whether a broker may start with the disks that it has.
 pub(super) struct DiskCheck {
@@ -136,16 +134,18 @@ impl DiskCheck {
                  use kafka-leader-election.sh --election-type preferred"
             );
         }
+        for index in now.padded_indexes() {
+            tracing::warn!(
+                "deleting {}, because its log was never closed. Kafka builds it again",
+                index.display()
+            );
+            remove(&index)?;
+        }
         if should_give_up_eligibility(view.image(), self.broker, lacks) {
             tracing::warn!(
                 "the broker lacks replicas for which it is an eligible leader, so it starts as after a crash"
             );
-            let file = self.dirs[0].join(CLEAN_SHUTDOWN);
-            if let Err(why) = fs::remove_file(&file)
-                && why.kind() != io::ErrorKind::NotFound
-            {
-                return Err(format!("{} cannot be deleted: {why}", file.display()));
-            }
+            remove(&self.dirs[0].join(CLEAN_SHUTDOWN))?;
         }
         *wait = Wait::default();
         Ok(())
@@ -228,6 +228,16 @@ impl DiskCheck {
                 file.display()
             ),
         }
+    }
+}
+
+/// A file that is not there is no error.
+fn remove(file: &Path) -> Result<(), String> {
+    match fs::remove_file(file) {
+        Err(why) if why.kind() != io::ErrorKind::NotFound => {
+            Err(format!("{} cannot be deleted: {why}", file.display()))
+        }
+        _ => Ok(()),
     }
 }
 

@@ -4,7 +4,7 @@ use super::*;
 use quorate_base::Uuid;
 use quorate_metadata::Image;
 use quorate_protocol::records::{
-    PartitionChangeRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord,
+    ConfigRecord, PartitionChangeRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord,
 };
 use quorate_storage::{EPOCH_CHECKPOINT, PARTITION_METADATA};
 
@@ -402,4 +402,42 @@ fn moved_replica_may_have_been_on_the_lost_disk() {
         node.check.wait.take();
         assert_eq!(node.start(), Ok(()), "it was on the disk that is left");
     }
+}
+
+/// The folder is a stray that was renamed by hand.
+#[test]
+fn indexes_of_a_log_that_was_never_closed_are_deleted() {
+    for (is_clean, index, is_kept) in
+        [(true, [0; 36], false), (true, [1; 36], true), (false, [0; 36], true)]
+    {
+        let node = Node::new();
+        node.rescue("a-1");
+        let files =
+            ["log", "index", "timeindex"].map(|it| node.path(&format!("a-1/{:020}.{it}", 7)));
+        files.iter().for_each(|it| fs::write(it, index).unwrap());
+        if is_clean {
+            fs::write(node.path(CLEAN_SHUTDOWN), "").unwrap();
+        }
+        assert_eq!(node.start(), Ok(()));
+        assert_eq!(files.map(|it| it.exists()), [true, is_kept, is_kept]);
+    }
+}
+
+#[test]
+fn any_replica_may_lead_empty_after_an_unclean_election() {
+    let mut node = Node::new();
+    node.change(0, &[2], &[]);
+    node.change(1, &[2], &[]);
+    let listings = [Listing::read(node.home.path(), None)];
+    let count = |image: &Image| Folders::new(image, NodeId(1), &listings).empty_leaders().count();
+    assert_eq!(count(&node.image), 0);
+    let unclean = ConfigRecord {
+        resource_type: 2,
+        resource_name: "a".into(),
+        name: "unclean.leader.election.enable".into(),
+        value: Some("true".into()),
+        ..Default::default()
+    };
+    node.image.apply(&unclean.into()).unwrap();
+    assert_eq!(count(&node.image), 2);
 }
