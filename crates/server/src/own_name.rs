@@ -1,7 +1,7 @@
 //! The name that a listener without a host advertises. It must be the one that Kafka would choose: the leader writes it into the voter
 //! set, and brokers in another domain cannot resolve a short name.
 
-use dns_lookup::{LookupErrorKind, lookup_addr};
+use dns_lookup::lookup_addr;
 use quorate_config::address::Listener;
 use quorate_security::names::ask_system;
 use std::net::IpAddr;
@@ -36,16 +36,27 @@ fn own_name() -> String {
 }
 
 /// Java's `InetAddress.getLocalHost().getCanonicalHostName()`: the name of the host's first address, if that name leads back to it.
-/// Otherwise the address itself. `None` if a lookup has failed.
+/// `None` if the host has no address.
 fn canonical_name(host: &str) -> Option<String> {
-    let address: IpAddr = *ask_system(host).ok()?.first()?;
-    let name = match lookup_addr(&address) {
-        Ok(name) => ask_system(&name).ok()?.contains(&address).then_some(name),
-        Err(why) if matches!(why.kind(), LookupErrorKind::NoName) => None,
-        Err(_) => return None,
-    };
-    // Java would advertise `localhost`, which leads each caller to itself.
-    let is_useless =
-        address.is_loopback() && name.as_ref().is_none_or(|it| it.starts_with("localhost"));
-    Some(if is_useless { host.to_owned() } else { name.unwrap_or_else(|| address.to_string()) })
+    let address = *ask_system(host).ok()?.first()?;
+    let leads_back = |name: &String| ask_system(name).is_ok_and(|all| all.contains(&address));
+    Some(choose(host, address, lookup_addr(&address).ok().filter(leads_back)))
+}
+
+/// Without a name for the address, Java takes the address. But certificates list a full host name, and `localhost` leads each caller to itself.
+fn choose(host: &str, address: IpAddr, name: Option<String>) -> String {
+    match name.filter(|it| !it.starts_with("localhost")) {
+        Some(name) => name,
+        None if host.contains('.') || address.is_loopback() => host.to_owned(),
+        None => address.to_string(),
+    }
+}
+
+#[cfg(test)]
+#[test]
+fn machine_without_a_reverse_name_advertises_what_others_can_use() {
+    let (own, loopback) = (IpAddr::from([198, 51, 100, 1]), IpAddr::from([127, 0, 0, 1]));
+    assert_eq!(choose("ctl.dc1.example", own, None), "ctl.dc1.example");
+    assert_eq!(choose("ctl", own, None), "198.51.100.1");
+    assert_eq!(choose("ctl", loopback, Some("localhost".to_owned())), "ctl");
 }
