@@ -5,7 +5,7 @@ use crate::command_config::client_options;
 use crate::failure::Failure;
 use crate::shadow::arguments::Bootstrap;
 use clap::Command;
-use quorate_base::NodeId;
+use quorate_base::{NodeId, utc_text};
 use quorate_client::{LiveImage, LiveOptions};
 use quorate_ops::names::shell_word;
 use quorate_server::broker::{Folders, Listing};
@@ -90,6 +90,9 @@ fn repairs(folders: &Folders<'_>) -> Vec<String> {
     let delete = |index: &PathBuf| format!("rm -f {}", word(index));
     let mut commands = Vec::from_iter(folders.padded_indexes().map(|it| delete(&it)));
     for stray in folders.strays() {
+        let written = stray.written_ms().map(utc_text);
+        commands
+            .extend(written.map(|it| format!("# {} was last written at {it}", stray.partition)));
         commands.extend(stray.padded_indexes.iter().map(delete));
         commands.extend(
             stray.renames.iter().map(|(from, to)| format!("mv -T {} {}", word(from), word(to))),
@@ -104,12 +107,13 @@ fn report(folders: &Folders<'_>, broker: NodeId) -> bool {
     if !commands.is_empty() {
         eprintln!(
             "Run these commands while broker {broker} is stopped, and then check again. They put back partitions that it has set aside, and \
-             delete indexes that would make Kafka take records for expired:"
+             delete indexes that would make Kafka take records for expired. Check the dates first: if the wrong quorum has moved a partition \
+             to other brokers, its stray is a former replica, and would erase theirs. Move such a stray out of log.dirs instead."
         );
         outln!("{}", commands.join("\n"));
     }
     let mut problems = Vec::from_iter(folders.later_epoch());
-    problems.extend(folders.second_folders().map(|(stray, folder)| {
+    problems.extend(folders.second_folders().into_iter().map(|(stray, folder)| {
         format!(
             "{} has records of the same partition as {}. If that partition was created again, the stray has the earlier ones. If its replica \
              was once moved away, the stray is out of date. Move the wrong one out of log.dirs, the same on all brokers, and check again",
@@ -117,7 +121,7 @@ fn report(folders: &Folders<'_>, broker: NodeId) -> bool {
             folder.display()
         )
     }));
-    let empty = Vec::from_iter(folders.empty_leaders().map(|it| it.to_string()));
+    let empty = Vec::from_iter(folders.empty_leaders().iter().map(|it| it.to_string()));
     if !empty.is_empty() {
         problems.push(format!(
             "it has no folder for {} partition(s) that it could lead: {}.\nThe other replicas would then delete their records. Check \

@@ -300,7 +300,8 @@ fn check_broker_puts_strays_back_by_topic_id() {
     };
     fill("orders-0.5f3c-stray");
     let commands = check(&own.cluster_id, 11);
-    assert_eq!((commands.exit_code, commands.out.lines().count()), (1, 4), "{commands:?}");
+    assert_eq!((commands.exit_code, commands.out.lines().count()), (1, 5), "{commands:?}");
+    assert!(commands.out.starts_with("# orders-0 was last written at 20"), "{commands:?}");
     assert!(Command::new("sh").args(["-ec", &commands.out]).status().unwrap().success());
     says(check(&own.cluster_id, 11), 0, "fit the quorum");
     let has = |kind| dir.join(format!("orders-0/{:020}.{kind}", 0)).exists();

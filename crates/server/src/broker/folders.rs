@@ -141,6 +141,14 @@ pub struct Stray {
     pub renames: Vec<(PathBuf, PathBuf)>,
 }
 
+impl Stray {
+    /// When its last segment was written, in ms since 1970. Only that tells a former replica on the same disk from the current one.
+    pub fn written_ms(&self) -> Option<i64> {
+        let segment = self.folder.join(last_segment(&self.folder)?.0);
+        fs::metadata(segment).ok()?.mtime().checked_mul(1000)
+    }
+}
+
 /// The log directories of a stopped broker, next to the metadata of its quorum.
 pub struct Folders<'a> {
     image: &'a Image,
@@ -236,8 +244,8 @@ impl<'a> Folders<'a> {
 
     /// Strays of partitions that have a folder too, each with that folder. Either may have the records: the stray is a former replica, or
     /// somebody has created the partition again.
-    pub fn second_folders(&self) -> impl Iterator<Item = (PathBuf, PathBuf)> {
-        replicas(self.image, self.broker).filter_map(|(name, _)| {
+    pub fn second_folders(&self) -> Vec<(PathBuf, PathBuf)> {
+        let found = replicas(self.image, self.broker).filter_map(|(name, _)| {
             let (topic, (_, folder)) = (self.topic_id(&name)?, self.folder(&name)?);
             let mut strays =
                 self.listings.iter().flatten().flat_map(|it| it.strays_of(&name, topic));
@@ -246,7 +254,8 @@ impl<'a> Folders<'a> {
                     .is_some_and(|(name, size)| size > 0 || !name.starts_with(&"0".repeat(20)))
             };
             Some((strays.find(has_records)?, folder))
-        })
+        });
+        found.collect()
     }
 
     /// Indexes that must be deleted, in folders that were renamed or copied by hand. Otherwise Kafka deletes their records as expired.
@@ -258,9 +267,9 @@ impl<'a> Folders<'a> {
 
     /// The partitions that the broker could lead with an empty log, even after it has got its strays back. It cannot see whether the
     /// controllers' files allow unclean elections.
-    pub fn empty_leaders(&self) -> impl Iterator<Item = TopicPartition> {
+    pub fn empty_leaders(&self) -> Vec<TopicPartition> {
         let config = Default::default();
-        replicas(self.image, self.broker).filter_map(move |(name, it)| {
+        let found = replicas(self.image, self.broker).filter_map(|(name, it)| {
             let topic = self.image.topics.by_name(&name.topic)?;
             let takes_any =
                 ClusterView::new(self.image, &config).topic_rules(topic).unclean_election;
@@ -268,7 +277,8 @@ impl<'a> Folders<'a> {
                 && self.has_no_folder(&name)
                 && self.stray(&name, it.directory_on(self.broker)?).is_none();
             is_empty.then_some(name)
-        })
+        });
+        found.collect()
     }
 
     /// What to do if the broker has followed a restored or recovered quorum that was given up since.

@@ -429,7 +429,7 @@ fn any_replica_may_lead_empty_after_an_unclean_election() {
     node.change(0, &[2], &[]);
     node.change(1, &[2], &[]);
     let listings = [Listing::read(node.home.path(), None)];
-    let count = |image: &Image| Folders::new(image, NodeId(1), &listings).empty_leaders().count();
+    let count = |image: &Image| Folders::new(image, NodeId(1), &listings).empty_leaders().len();
     assert_eq!(count(&node.image), 0);
     let unclean = ConfigRecord {
         resource_type: 2,
