@@ -61,14 +61,20 @@ fn store_on_a_failing_disk_is_no_wrong_configuration() {
     assert!(log.contains("/proc/self/mem") && log.contains("exit code 1"), "{log}");
 }
 
-/// The start waits for a pipe. The writer's `open` returns once the server has opened it.
+/// The start waits for a store that is a pipe. The writer's `open` returns once the server has opened it.
 #[test]
 fn first_process_of_a_container_stops_during_its_start() {
-    run(r#"
-        configure listeners=C://ctl:9093
-        mkdir -p data/__cluster_metadata-0; mkfifo data/__cluster_metadata-0/quorum-state
+    let log = run(r#"
+        configure listeners=C://ctl:9093 listener.security.protocol.map=C:SSL ssl.{key,trust}store.{type=PEM,location=store}
+        mkfifo store
         unshare --pid --fork bash -c '
-            (exec 3> data/__cluster_metadata-0/quorum-state; kill -TERM 1; sleep 30) &
-            exec "$0" server file' "$0" || code=$?
-        [ $code = 1 ] && [ $SECONDS -lt 30 ]"#);
+            (exec 3> store; kill -TERM 1; sleep 100) &
+            exec "$0" server file' "$0" || echo "exit code $?" >&2"#);
+    assert!(log.contains("exit code 143"), "{log}");
+}
+
+#[test]
+fn http_listener_on_ipv4_takes_no_ipv6() {
+    run("serve listeners=C://ctl:9093 quorate.http.listener=0.0.0.0:9404
+         : < /dev/tcp/127.0.0.1/9404; ! (: < /dev/tcp/::1/9404)");
 }

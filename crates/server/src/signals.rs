@@ -25,11 +25,12 @@ pub(crate) fn exit_on_signal(runtime: &Runtime) -> Option<AbortHandle> {
     let (mut term, mut int) =
         (signal(SignalKind::terminate()).ok()?, signal(SignalKind::interrupt()).ok()?);
     let task = runtime.spawn(async move {
-        tokio::select! {
-            _ = term.recv() => {}
-            _ = int.recv() => {}
-        }
-        std::process::exit(exit::FAILED)
+        let kind = tokio::select! {
+            _ = term.recv() => SignalKind::terminate(),
+            _ = int.recv() => SignalKind::interrupt(),
+        };
+        // As a shell reports a process that this signal has ended.
+        std::process::exit(128 + kind.as_raw_value())
     });
     Some(task.abort_handle())
 }

@@ -53,14 +53,17 @@ impl BoundListener {
 /// Opens the socket of a listener that the node cannot work without.
 pub async fn bind(listener: &Listener, sizes: SocketSizes) -> io::Result<BoundListener> {
     let (names, deadline) = (Resolver::new(1), Instant::now() + DNS_TIMEOUT);
+    // Java takes IPv6 connections on `0.0.0.0` too.
+    let host = if is_all_interfaces(&listener.host) { "" } else { &listener.host };
+    let as_in_java = Listener { host: host.to_owned(), ..listener.clone() };
     loop {
-        match bind_once(listener, sizes, &names).await {
+        match bind_once(&as_in_java, sizes, &names).await {
             Err(why) if why.kind() == io::ErrorKind::TimedOut && Instant::now() < deadline => {
                 tracing::warn!(
                     "cannot listen on {listener} yet: {why}. An IP address needs no DNS"
                 );
             }
-            result => return result,
+            result => return result.map(|it| BoundListener { listener: listener.clone(), ..it }),
         }
     }
 }
@@ -119,10 +122,10 @@ async fn bind_once(
     Err(last)
 }
 
-/// All interfaces: an IPv6 socket that also accepts IPv4, or only IPv4 if the system has no IPv6. Java does that for `0.0.0.0` too.
+/// All interfaces: an IPv6 socket that also accepts IPv4, or only IPv4 if the system has no IPv6.
 async fn addresses(listener: &Listener, names: &Resolver) -> io::Result<Vec<SocketAddr>> {
     let any_v4 = IpAddr::from([0, 0, 0, 0]);
-    if is_all_interfaces(&listener.host) {
+    if listener.host.is_empty() {
         let any_v6 = IpAddr::V6(Ipv6Addr::UNSPECIFIED);
         return Ok([any_v6, any_v4].map(|ip| SocketAddr::new(ip, listener.port)).to_vec());
     }
