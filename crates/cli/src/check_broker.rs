@@ -94,6 +94,12 @@ fn repairs(folders: &Folders<'_>) -> Vec<String> {
         commands
             .extend(written.map(|it| format!("# {} was last written at {it}", stray.partition)));
         commands.extend(stray.padded_indexes.iter().map(delete));
+        if let Some(file) = &stray.foreign_start_offset {
+            let (topic, index) =
+                (stray.partition.topic.replace('.', r"\."), stray.partition.partition);
+            let reset = shell_word(&format!(r"s/^\({topic} {index}\) .*/\1 0/"));
+            commands.push(format!("sed -i {reset} {}", word(file)));
+        }
         commands.extend(
             stray.renames.iter().map(|(from, to)| format!("mv -T {} {}", word(from), word(to))),
         );
@@ -108,7 +114,8 @@ fn report(folders: &Folders<'_>, broker: NodeId) -> bool {
         eprintln!(
             "Run these commands while broker {broker} is stopped, and then check again. They put back partitions that it has set aside, and \
              delete indexes that would make Kafka take records for expired. Check the dates first: if the wrong quorum has moved a partition \
-             to other brokers, its stray is a former replica, and would erase theirs. Move such a stray out of log.dirs instead."
+             to other brokers, its stray is a former replica, and would erase theirs. Move such a stray out of log.dirs instead. \
+             Keep a copy of each stray if there is room: a leader with fewer records cuts it once it is back."
         );
         outln!("{}", commands.join("\n"));
     }

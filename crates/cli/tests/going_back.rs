@@ -299,13 +299,16 @@ fn check_broker_puts_strays_back_by_topic_id() {
         }
     };
     fill("orders-0.5f3c-stray");
+    let starts = dir.join("log-start-offset-checkpoint");
+    fs::write(&starts, "0\n2\norders 0 800\norders 01 5\n").unwrap();
     let commands = check(&own.cluster_id, 11);
-    assert_eq!((commands.exit_code, commands.out.lines().count()), (1, 5), "{commands:?}");
+    assert_eq!((commands.exit_code, commands.out.lines().count()), (1, 6), "{commands:?}");
     assert!(commands.out.starts_with("# orders-0 was last written at 20"), "{commands:?}");
     assert!(Command::new("sh").args(["-ec", &commands.out]).status().unwrap().success());
     says(check(&own.cluster_id, 11), 0, "fit the quorum");
     let has = |kind| dir.join(format!("orders-0/{:020}.{kind}", 0)).exists();
     assert_eq!(["log", "index", "timeindex"].map(has), [true, false, false]);
+    assert_eq!(fs::read_to_string(&starts).unwrap(), "0\n2\norders 0 0\norders 01 5\n");
     fs::create_dir(dir.join("__cluster_metadata-0")).unwrap();
     says(
         check(&own.cluster_id, 11),

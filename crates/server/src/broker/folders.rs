@@ -20,6 +20,9 @@ const STRAY_TOPIC_MAX: usize = 200;
 /// Kafka repairs the logs of a directory without this file. Without it in each of its directories, a broker registers as after a crash.
 pub(super) const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 
+/// Has a line `TOPIC PARTITION OFFSET` for each log that begins within a segment. It knows no topic ids.
+const START_OFFSETS: &str = "log-start-offset-checkpoint";
+
 /// What a log directory had at one moment.
 #[derive(Clone, Debug)]
 pub struct Listing {
@@ -137,6 +140,8 @@ pub struct Stray {
     pub folder: PathBuf,
     /// Indexes in that folder that must be deleted first. Kafka builds them again.
     pub padded_indexes: Vec<PathBuf>,
+    /// The file in which another topic of that name has left its first offset. Kafka would delete the records before it.
+    pub foreign_start_offset: Option<PathBuf>,
     /// The renames that put it back, in order, each with the old and the new path. None deletes anything.
     pub renames: Vec<(PathBuf, PathBuf)>,
 }
@@ -224,7 +229,19 @@ impl<'a> Folders<'a> {
         }
         renames.push((from, home.dir.join(partition.to_string())));
         let padded_indexes = padded_indexes(&folder).map_or(Vec::new(), Vec::from);
-        Some(Stray { partition: partition.clone(), folder, padded_indexes, renames })
+        let (file, key) =
+            (home.dir.join(START_OFFSETS), format!("{} {} ", partition.topic, partition.partition));
+        let has_line = |text: String| text.lines().any(|it| it.starts_with(&key));
+        let is_foreign = home.namesake(partition, topic).is_some()
+            && fs::read_to_string(&file).is_ok_and(has_line);
+        let foreign_start_offset = is_foreign.then_some(file);
+        Some(Stray {
+            partition: partition.clone(),
+            folder,
+            padded_indexes,
+            foreign_start_offset,
+            renames,
+        })
     }
 
     /// The replicas that the broker has set aside and should get back.
