@@ -108,9 +108,13 @@ fn leaders_of_a_killed_broker_move_at_once() -> TestResult<()> {
         topic.partitions.iter().all(|partition| partition.leader == Some(2))
     })?;
     println!("fast-fencing: the leaders of a killed broker moved after {:?}", since.elapsed());
-    let log = std::fs::read_to_string(cluster.controller.log()).map_err(io)?;
-    let guess = log.lines().skip_while(|it| !it.contains("quorate.fast.fencing is on"));
-    ensure!(guess.take(3).any(|it| it.contains("broker 1 is fenced")), "{log}");
+    // Another thread writes the log, so it may lag behind the brokers.
+    wait_for("the log shows the fast fencing", DEADLINE, || {
+        let log = std::fs::read_to_string(cluster.controller.log()).map_err(io)?;
+        let guess = log.lines().skip_while(|it| !it.contains("quorate.fast.fencing is on"));
+        ensure!(guess.take(3).any(|it| it.contains("broker 1 is fenced")), "{log}");
+        Ok(())
+    })?;
     let acked = producer.lines().iter().filter(|line| is_ack(line)).count();
     producer.await_lines(acked + 100, "an acknowledgement", is_ack)?;
     producer.stop(STOP_DEADLINE)?;
