@@ -44,8 +44,7 @@ pub fn run(args: &Parsed) -> Result<(), Failure> {
             )));
         }
     }
-    let bootstrap =
-        Bootstrap::unless(args, false)?.ok_or_else(|| Failure::usage("--bootstrap is needed"))?;
+    let bootstrap = Bootstrap::from_args(args)?;
     let client = client_options(args, &bootstrap.addresses, LiveOptions::client())?;
     let options = LiveOptions::anonymous(bootstrap.controllers(&client), client);
     let mut live = LiveImage::new(LiveOptions { cluster_id: Some(cluster_id), ..options });
