@@ -93,13 +93,15 @@ impl World {
             && LATER.into_iter().any(is_refused);
     }
 
-    /// With two disks lost, the quorum needs all later voters. One may not know that it is a voter, or may keep the last copy of a
-    /// record from its leader. Both have to say so.
+    /// With two disks lost, the quorum needs all later voters. One may not know that it is a voter, may never have caught up since its
+    /// first start, or may keep the last copy of a record from its leader. Each has to say so.
     fn needs_recovery(&self) -> bool {
-        let is_unaware =
-            |id| self.hosts[&id].process.as_ref().is_some_and(|it| !it.node.raft().is_voter());
+        let cannot_vote = |id| {
+            let raft = self.hosts[&id].process.as_ref().map(|it| it.node.raft());
+            raft.is_some_and(|it| !it.is_voter() || it.is_recovering())
+        };
         self.operator.has_lost_to_first_voters
-            || self.told_to_recover && LATER.into_iter().any(is_unaware)
+            || self.told_to_recover && LATER.into_iter().any(cannot_vote)
     }
 
     /// Checks that a second quorum falls silent, and that the real one then keeps its leader.
