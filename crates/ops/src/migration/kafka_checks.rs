@@ -207,14 +207,13 @@ pub(super) fn check(
     }
 }
 
-/// Kafka reads the settings of a listener's SASL mechanism only with the prefixes of both.
 fn check_mechanism(
     properties: &Properties,
     (listener, settings): (&str, &MechanismSettings),
     subject: &str,
     findings: &mut Findings,
 ) {
-    let prefix = format!("listener.name.{listener}.{}.", settings.mechanism.name()).to_lowercase();
+    let prefix = settings::mechanism_prefix(listener, settings);
     let get = |name: &str| properties.value(&format!("{prefix}{name}"));
     if get("sasl.jaas.config").is_empty() {
         let text = format!(

@@ -3,6 +3,7 @@
 use crate::ControllerInfo;
 use crate::findings::Severity::{Note, Refusal, Warning};
 use crate::findings::{Findings, listed};
+use quorate_config::connection::MechanismSettings;
 use quorate_config::{ConfigError, Properties, ServerConfig, table};
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -44,7 +45,33 @@ pub(super) fn check(
             format!("no effect on a Quorate controller, accepted: {}", listed(&ignored)),
         );
     }
+    check_logins(properties, subject, findings);
     check_values(properties, has_secrets, subject, findings);
+}
+
+/// Kafka ignores a login module without the prefixes of the listener and the mechanism, and reads its JAAS file. Quorate does the
+/// opposite. Brokers call only the leader, so other users would show only when Quorate first leads.
+fn check_logins(properties: &Properties, subject: &str, findings: &mut Findings) {
+    let Ok(config) = ServerConfig::from_properties(properties) else { return };
+    for (listener, security) in &config.security.listeners {
+        let mechanisms = security.sasl.iter().flat_map(|it| &it.mechanisms);
+        for mechanism in mechanisms.filter(|it| it.jaas.is_some()) {
+            let key = format!("{}sasl.jaas.config", mechanism_prefix(listener, mechanism));
+            if properties.get(&key).is_none() {
+                let text = format!(
+                    "Kafka ignores this file's sasl.jaas.config, and reads the JAAS file in java.security.auth.login.config. Quorate does \
+                     the opposite. If the users or keys differ, brokers cannot log in once Quorate leads. Copy the section KafkaServer \
+                     of that file to {key}"
+                );
+                findings.add(Warning, subject, text);
+            }
+        }
+    }
+}
+
+/// Kafka reads the settings of a listener's SASL mechanism only with this prefix.
+pub(super) fn mechanism_prefix(listener: &str, settings: &MechanismSettings) -> String {
+    format!("listener.name.{listener}.{}.", settings.mechanism.name()).to_lowercase()
 }
 
 /// The part of [`check`] that holds for both programs.
@@ -197,6 +224,22 @@ mod tests {
         let mut findings = Findings::default();
         check(&properties, true, "node 1", &mut findings);
         findings
+    }
+
+    #[test]
+    fn login_module_that_kafka_ignores_gets_a_warning() {
+        let with = |prefix: &str| {
+            checked(&format!(
+                "listener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT\nsasl.enabled.mechanisms=PLAIN\n\
+                 sasl.mechanism.controller.protocol=PLAIN\n{prefix}sasl.jaas.config=a.PlainLoginModule required username=c password=p user_c=p;"
+            ))
+        };
+        let prefix = "listener.name.controller.plain.";
+        for ignored in ["", "listener.name.controller."] {
+            let found = with(ignored);
+            assert!(!found.refuses() && found.text().contains(prefix), "{found:?}");
+        }
+        assert_eq!(with(prefix).0, []);
     }
 
     #[test]
