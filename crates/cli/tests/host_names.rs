@@ -62,6 +62,17 @@ fn store_on_a_failing_disk_is_no_wrong_configuration() {
     assert!(log.contains("/proc/self/mem") && log.contains("exit code 1"), "{log}");
 }
 
+/// After a power cut, the agent that writes the stores may start later than the controller.
+#[test]
+fn store_that_is_not_written_yet_is_no_wrong_configuration() {
+    let log = run(r#"
+        configure listeners=C://ctl:9093 listener.security.protocol.map=C:SSL ssl.{key,trust}store.{type=PEM,location=store}
+        "$0" server file || echo "missing: exit code $?" >&2
+        echo '-----BEGIN CERTIFICATE-----' > store
+        "$0" server file || echo "half written: exit code $?" >&2"#);
+    assert!(log.contains("missing: exit code 1") && log.contains("written: exit code 1"), "{log}");
+}
+
 /// The start waits for a store that is a pipe. The writer's `open` returns once the server has opened it.
 #[test]
 fn first_process_of_a_container_stops_during_its_start() {

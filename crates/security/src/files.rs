@@ -19,16 +19,6 @@ type Target = (PathBuf, Option<u64>);
 /// The targets of threads that were given up.
 static HANGING: Mutex<BTreeMap<Target, Hang>> = Mutex::new(BTreeMap::new());
 
-const HANGS: &str = "the file does not respond";
-
-/// Whether this text of an error says that a file hangs, or that its disk fails. The same settings may work a moment later.
-pub fn is_disk_failure(why: &str) -> bool {
-    const EIO: i32 = 5;
-    why.contains(HANGS)
-        || why.contains(&io::Error::from_raw_os_error(EIO).to_string())
-        || why.to_lowercase().contains("stale file handle")
-}
-
 /// Like [`std::fs::read`], but fails with [`io::ErrorKind::TimedOut`] if the file hangs.
 pub fn read(path: &Path) -> io::Result<Vec<u8>> {
     read_within(path, PATIENCE)
@@ -58,7 +48,7 @@ fn within<T: Send + 'static>(
 ) -> io::Result<T> {
     let hanging = || HANGING.lock().unwrap_or_else(PoisonError::into_inner);
     let hangs = || {
-        let why = format!("{HANGS} within {} s", patience.as_secs());
+        let why = format!("the file does not respond within {} s", patience.as_secs());
         Err(io::Error::new(io::ErrorKind::TimedOut, why))
     };
     // The path may lead to another disk by now.

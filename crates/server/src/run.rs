@@ -42,7 +42,6 @@ use quorate_config::address::Listener;
 use quorate_config::{ConfigError, Properties, ServerConfig, combined};
 use quorate_metadata::Image;
 use quorate_node_io::VoteFiles;
-use quorate_security::files::is_disk_failure;
 use quorate_storage::{
     Disk, FileDisk, LogConfig, METADATA_DIR, NodeDir, NodeDirConfig, Retention, StorageError,
     open_node_dir, read_properties,
@@ -92,9 +91,9 @@ impl StartError {
     /// The exit code of the process.
     pub fn exit_code(&self) -> i32 {
         match self {
-            // A service manager does not try again after a wrong configuration.
-            StartError::Security(why) if is_disk_failure(&why.to_string()) => exit::FAILED,
-            StartError::Config(_) | StartError::Security(_) => exit::USAGE,
+            StartError::Config(_) => exit::USAGE,
+            // A service manager must try again, because another program may still be writing the store.
+            StartError::Security(_) => exit::FAILED,
             StartError::Storage(error) => error.exit_code(),
             StartError::Listen { .. } | StartError::System(_) => exit::FAILED,
             StartError::Bootstrap(_) => exit::REFUSED,
