@@ -5,6 +5,7 @@
 
 mod attempt;
 mod calendar;
+mod host_port;
 mod ids;
 mod incident;
 mod prng;
@@ -13,6 +14,7 @@ mod uuid;
 
 pub use attempt::{Attempt, epoch_limit};
 pub use calendar::{UtcDate, utc_text};
+pub use host_port::HostPort;
 pub use ids::{
     CommittedMark, Epoch, NodeId, Offset, OffsetAndEpoch, RECOVERY_EPOCH_GAP,
     RECOVERY_EPOCH_MARGIN, RESTORE_EPOCH_GAP, RESTORE_EPOCH_MARGIN, RESTORE_OFFSET_MARGIN,

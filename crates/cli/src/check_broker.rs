@@ -1,20 +1,23 @@
 //! `quorate check-broker DIR...`: whether a stopped broker's partitions fit the quorum that it is about to follow.
 
-use crate::args::{Parsed, bootstrap, command_config, words};
+use crate::args::{Parsed, bootstrap, command_config, timeout, words};
 use crate::command_config::client_options;
 use crate::failure::Failure;
+use crate::quorum::leader::timeout_of;
 use crate::shadow::arguments::Bootstrap;
 use clap::Command;
 use quorate_base::{NodeId, utc_text};
 use quorate_client::{LiveImage, LiveOptions};
 use quorate_ops::names::shell_word;
 use quorate_server::broker::{Folders, Listing};
-use quorate_storage::{FileDisk, LOCK, METADATA_DIR, MetaProperties, lock_holder, real_path};
+use quorate_storage::{
+    FileDisk, LOCK, METADATA_DIR, MetaProperties, PARTITION_METADATA, lock_holder, real_path,
+};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::{fs, io};
 
-/// How long it may take to read the quorum's metadata.
-const TIMEOUT: Duration = Duration::from_secs(60);
+/// How long it may take to read the quorum's metadata, by default.
+const TIMEOUT_MS: i32 = 60_000;
 
 /// Describes the command line.
 pub fn command() -> Command {
@@ -26,6 +29,7 @@ pub fn command() -> Command {
              strays back go to the standard output, and all other text to the standard error.",
         )
         .args([words("DIR", "All of the broker's log.dirs").required(true), bootstrap(), command_config()])
+        .arg(timeout("How long to wait for the quorum's metadata [default: 60000]"))
         .after_help("Exit codes: 0 no problem, 1 problems, 2 wrong usage")
 }
 
@@ -44,11 +48,12 @@ pub fn run(args: &Parsed) -> Result<(), Failure> {
             )));
         }
     }
+    dirs.iter().try_for_each(|it| check_readable(it))?;
     let bootstrap = Bootstrap::from_args(args)?;
     let client = client_options(args, &bootstrap.addresses, LiveOptions::client())?;
     let options = LiveOptions::anonymous(bootstrap.controllers(&client), client);
     let mut live = LiveImage::new(LiveOptions { cluster_id: Some(cluster_id), ..options });
-    live.catch_up(TIMEOUT)?;
+    live.catch_up(timeout_of(args, TIMEOUT_MS)?)?;
     let image = live.image();
     if image.cluster.broker(broker).is_none() && image.topics.on_broker(broker).next().is_none() {
         return Err(Failure::failed(format!(
@@ -81,6 +86,27 @@ fn owner(dir: &Path) -> Result<(String, NodeId), Failure> {
         )));
     }
     Ok((meta.cluster_id, meta.node_id))
+}
+
+/// A folder that cannot be read would count as missing, and the advice for that gives up its records.
+fn check_readable(dir: &Path) -> Result<(), Failure> {
+    let unreadable = |path: &Path, why: io::Error| {
+        Failure::failed(format!(
+            "{} cannot be read: {why}. Check its disk, and run this command as the broker's user",
+            path.display()
+        ))
+    };
+    for entry in fs::read_dir(dir).map_err(|why| unreadable(dir, why))? {
+        let folder = entry.map_err(|why| unreadable(dir, why))?.path();
+        let file = folder.join(PARTITION_METADATA);
+        let Err(why) = fs::read(&file) else { continue };
+        let is_absent =
+            matches!(why.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory);
+        if !is_absent && !folder.ends_with("lost+found") {
+            return Err(unreadable(&file, why));
+        }
+    }
+    Ok(())
 }
 
 /// The shell commands that put strays back, and that keep Kafka from deleting their records.

@@ -324,4 +324,8 @@ fn check_broker_puts_strays_back_by_topic_id() {
 
     fs::write(dir.join("orders-0/leader-epoch-checkpoint"), "0\n1\n63000000 0\n").unwrap();
     says(check(&own.cluster_id, 11), 1, "Raise the epochs first");
+
+    // No permission stops root, but a folder in place of the file does.
+    fs::create_dir_all(dir.join("other-0/partition.metadata")).unwrap();
+    says(check(&own.cluster_id, 11), 1, "other-0/partition.metadata cannot be read");
 }

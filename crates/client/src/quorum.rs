@@ -4,6 +4,7 @@ use crate::connection::says_more;
 use crate::first_response::{first_of_name, first_response};
 use crate::stream::addresses_of;
 use crate::{Admin, Attempts, ClientError, Connection, LiveOptions, Options};
+use quorate_base::HostPort;
 use quorate_protocol::ErrorCode;
 use quorate_protocol::messages::describe_quorum_response::{Node, PartitionData};
 use std::fmt::Display;
@@ -317,5 +318,5 @@ fn describe_quorum(admin: &mut Admin) -> Result<(PartitionData, Vec<Node>), Clie
 
 /// `host:port`, with brackets around an IPv6 address.
 pub fn host_port(host: &str, port: impl Display) -> String {
-    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+    HostPort { host, port }.to_string()
 }

@@ -1,6 +1,6 @@
 //! The address notations of Kafka's settings: `NAME://host:port`, `id@host:port`, `host:port`.
 
-use quorate_base::NodeId;
+use quorate_base::{HostPort, NodeId};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr};
@@ -25,24 +25,6 @@ impl fmt::Display for Listener {
 /// Whether a host stands for all interfaces, in any notation. No other node can connect to it.
 pub fn is_all_interfaces(host: &str) -> bool {
     host.is_empty() || host.parse::<IpAddr>().is_ok_and(|it| it.to_canonical().is_unspecified())
-}
-
-/// Shows `host:port`, with brackets around an IPv6 address.
-pub struct HostPort<'a> {
-    /// Host name or address.
-    pub host: &'a str,
-    /// Port.
-    pub port: u16,
-}
-
-impl fmt::Display for HostPort<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.host.contains(':') {
-            write!(f, "[{}]:{}", self.host, self.port)
-        } else {
-            write!(f, "{}:{}", self.host, self.port)
-        }
-    }
 }
 
 /// The network of a client, which counts as one client. A host with IPv6 usually has a whole /64, with any number of addresses.

@@ -2,8 +2,7 @@
 //! incarnation id. A restart also brings a new incarnation, but the old one is silent after it.
 
 use crate::Heartbeats;
-use quorate_base::{NodeId, Time, Uuid};
-use quorate_config::address::HostPort;
+use quorate_base::{HostPort, NodeId, Time, Uuid};
 use quorate_metadata::{Cluster, Listener};
 use quorate_protocol::ControllerRequest;
 use std::collections::BTreeMap;

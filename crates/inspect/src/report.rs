@@ -2,8 +2,7 @@
 
 use crate::finding::{Finding, Severity};
 use crate::inspection::Inspection;
-use quorate_base::OffsetAndEpoch;
-use quorate_config::address::HostPort;
+use quorate_base::{HostPort, OffsetAndEpoch};
 use quorate_protocol::control::Voter;
 use quorate_storage::ElectionState;
 use serde_json::{Value, json};

@@ -14,6 +14,7 @@ use quorate_protocol::messages::{AlterPartitionReassignmentsRequest, ElectLeader
 use quorate_protocol::{AnyRequest, KStr};
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 const FIRST: i32 = 3001;
 const BYTES_BETWEEN_SNAPSHOTS: &str = "metadata.log.max.record.bytes.between.snapshots";
@@ -34,6 +35,80 @@ fn brokers_with_a_snapshot_of_the_lost_part_go_on_with_equal_replicas() -> TestR
 #[test]
 fn brokers_of_4_4_with_a_snapshot_of_the_lost_part_go_on_in_a_static_quorum() -> TestResult<()> {
     brokers_that_knew_more("recover-brokers-44", KafkaVersion::V4_4_0, false, true)
+}
+
+/// Follows "Brokers have run with the wrong quorum". The mistaken quorum lacks a topic, so the broker sets it aside.
+#[test]
+fn stray_keeps_its_records_when_it_is_put_back() -> TestResult<()> {
+    let kafka = KafkaVersion::V4_3_0;
+    let quorum = Quorum::builder("recover-stray")
+        .release_version(kafka.release_version())
+        .dynamic()
+        .voter(Controller::Quorate)
+        .property(SESSION_TIMEOUT.0, SESSION_TIMEOUT.1)
+        .broker_property("log.initial.task.delay.ms", "0")
+        .broker_property("log.retention.check.interval.ms", "200")
+        .broker(kafka)
+        .start()?;
+    let mut it = Test { quorum, kafka, dynamic: true, snapshots: false };
+    let (voter, disk) =
+        (it.quorum.controller(FIRST).dir().to_owned(), it.broker(1).dir().to_owned());
+    let shell = |script: &str| -> TestResult<()> {
+        let mut sh = Command::new("sh");
+        let status = sh.args(["-ec", script]).env("VOTER", &voter).env("DISK", &disk).status();
+        ensure!(status.as_ref().is_ok_and(|it| it.success()), "{script}: {status:?}");
+        Ok(())
+    };
+    let recover_after = |it: &mut Test, script: &str| -> TestResult<()> {
+        it.broker(1).stop(DEADLINE)?;
+        it.quorum.controller(FIRST).stop(DEADLINE)?;
+        shell(&format!(r#"{script}; rm -r "$DISK/__cluster_metadata-0""#))?;
+        let dir = voter.display().to_string();
+        it.quorum
+            .quorate(&["recover", &dir, "--ignore-majority", "--execute", "--accept-loss"])?
+            .ok()?;
+        it.quorum.controller(FIRST).start()?;
+        it.quorum.await_leader().map(drop)
+    };
+    let create = |it: &Test, topic: NewTopic| -> TestResult<()> {
+        let name = topic.name.clone();
+        wait_for("the broker responds", DEADLINE, || Ok(Admin::connect(&it.address(1))?))?
+            .create_topic(topic)?;
+        it.await_state(1, &name, 1, &[1]).map(drop)
+    };
+    it.quorum.controller(FIRST).stop(DEADLINE)?;
+    shell(r#"cp -a "$VOTER" "$VOTER.old""#)?;
+    it.quorum.controller(FIRST).start()?;
+    create(&it, NewTopic::new("orders", 1, 1))?;
+    it.produce(1, "orders", 50)?;
+
+    recover_after(&mut it, r#"mv "$VOTER" "$VOTER.right"; mv "$VOTER.old" "$VOTER""#)?;
+    it.broker(1).start()?;
+    create(&it, NewTopic::new("mistake", 1, 1))?;
+    let names = it.names_in(1)?;
+    ensure!(
+        names.iter().any(|it| it.starts_with("orders-0.") && it.ends_with("-stray")),
+        "{names:?}"
+    );
+
+    recover_after(&mut it, r#"rm -r "$VOTER"; mv "$VOTER.right" "$VOTER""#)?;
+    let (bootstrap, dir) = (it.quorum.bootstrap(), disk.display().to_string());
+    let check = ["check-broker", "--bootstrap", &bootstrap, &dir];
+    shell(&it.quorum.quorate(&check)?.out)?;
+    it.quorum.quorate(&check)?.ok()?;
+    it.broker(1).start()?;
+    // Once these records are gone, the retention has looked at all logs.
+    let configs = vec![("retention.ms".to_owned(), "1".to_owned())];
+    create(&it, NewTopic { configs, ..NewTopic::new("expires", 1, 1) })?;
+    it.produce(1, "expires", 1)?;
+    wait_for("the retention has run", DEADLINE, || {
+        ensure!(!disk.join("expires-0/00000000000000000000.log").exists(), "not yet");
+        Ok(())
+    })?;
+    let count = it.count(1, "orders")?;
+    ensure!(count == 50, "orders has {count} of its 50 records");
+    it.quorum.discard();
+    Ok(())
 }
 
 /// The kept log ends when broker 1 is the only member of the ISR. The following changes are only in the lost part:

@@ -1,8 +1,7 @@
 //! The changes in one batch, per resource, with old and new values.
 
 use crate::names::{self, quota_entity};
-use quorate_base::Uuid;
-use quorate_config::address::HostPort;
+use quorate_base::{HostPort, Uuid};
 use quorate_metadata::{
     Broker, ConfigResource, ControllerRegistration, DelegationToken, Image, Listener, LogEvent,
     LogEventKind, Partition, QuotaEntity, StandardAcl, Str, Topic,

@@ -6,8 +6,7 @@ use crate::request::{DELETED, error_name, live_brokers};
 use crate::{
     Action, BrokerRequest, BrokerResponse, CallId, DriverConfig, Instruction, StoppedReplica,
 };
-use quorate_base::{LogLevel, NodeId, Time, Uuid};
-use quorate_config::address::HostPort;
+use quorate_base::{HostPort, LogLevel, NodeId, Time, Uuid};
 use quorate_metadata::{Broker, Image};
 use quorate_protocol::ErrorCode;
 use quorate_protocol::records::RemoveTopicRecord;

@@ -61,7 +61,7 @@ impl NodeFile {
     fn address(&self) -> Option<String> {
         let config = quorate_config::StorageConfig::from_properties(&self.properties).ok()?;
         let it = config.controller_listener.filter(|it| !it.host.is_empty())?;
-        Some(quorate_config::address::HostPort { host: &it.host, port: it.port }.to_string())
+        Some(quorate_base::HostPort { host: &it.host, port: it.port }.to_string())
     }
 
     /// `None` if the file has no valid `node.id`. Does not read the directories yet.

@@ -181,7 +181,7 @@ impl<'a> Folders<'a> {
     /// Whether the broker has had this replica in that directory, and would create it again, empty.
     pub(super) fn lacks(&self, partition: &TopicPartition, directory: Uuid) -> bool {
         self.has_no_folder(partition)
-            && (self.is_gone(directory) || self.stray(partition, directory).is_some())
+            && (self.is_gone(directory) || self.has_stray(partition, directory))
     }
 
     /// False while a directory has failed, because Kafka creates no replica again then.
@@ -204,9 +204,9 @@ impl<'a> Folders<'a> {
         }
     }
 
-    /// A stray on another disk than the replica's is a former replica. It lacks all later records.
-    fn stray(&self, partition: &TopicPartition, directory: Uuid) -> Option<Stray> {
-        let topic = self.topic_id(partition)?;
+    /// Each with its directory. A stray on another disk than the replica's is a former replica, and lacks all later records.
+    fn own_strays(&self, partition: &TopicPartition, directory: Uuid) -> Vec<(&Listing, PathBuf)> {
+        let Some(topic) = self.topic_id(partition) else { return Vec::new() };
         let may_be_home = |it: &&Listing| match is_known_directory(directory) {
             true => it.id == Some(directory),
             false => !self.have_disks_changed,
@@ -214,7 +214,18 @@ impl<'a> Folders<'a> {
         let all = self.listings.iter().flatten().filter(may_be_home).flat_map(|home| {
             home.strays_of(partition, topic).into_iter().map(move |folder| (home, folder))
         });
-        let (home, folder) = all.max_by_key(|(_, it)| (last_epoch(it), last_segment(it)))?;
+        all.collect()
+    }
+
+    fn has_stray(&self, partition: &TopicPartition, directory: Uuid) -> bool {
+        !self.own_strays(partition, directory).is_empty()
+    }
+
+    /// The newest stray of this replica, and how to put it back.
+    fn stray(&self, partition: &TopicPartition, directory: Uuid) -> Option<Stray> {
+        let (topic, all) = (self.topic_id(partition)?, self.own_strays(partition, directory));
+        let (home, folder) =
+            all.into_iter().max_by_key(|(_, it)| (last_epoch(it), last_segment(it)))?;
         let (mut from, mut renames) = (folder.clone(), Vec::new());
         for (namesake, id) in
             self.listings.iter().flatten().filter_map(|it| it.namesake(partition, topic))
@@ -292,7 +303,7 @@ impl<'a> Folders<'a> {
                 ClusterView::new(self.image, &config).topic_rules(topic).unclean_election;
             let is_empty = (takes_any || is_next_leader(it, self.broker))
                 && self.has_no_folder(&name)
-                && self.stray(&name, it.directory_on(self.broker)?).is_none();
+                && !self.has_stray(&name, it.directory_on(self.broker)?);
             is_empty.then_some(name)
         });
         found.collect()

@@ -17,11 +17,10 @@ use super::voter_calls::empty_vote;
 use crate::driver::queue::CoreQueue;
 use crate::telemetry::{REPORT_AGAIN, Telemetry, since_start};
 use failed::Failed;
-use quorate_base::{Incident, NodeId, Time};
+use quorate_base::{HostPort, Incident, NodeId, Time};
 use quorate_client::{
     Admin, AsyncConnection, ClientError, Connection, Options, Traffic, identity_request,
 };
-use quorate_config::address::HostPort;
 use quorate_node::{Event, PeerAddress, RpcFailure, RpcId};
 use quorate_protocol::batch::MAX_BATCH_BYTES;
 use quorate_protocol::{AnyRequest, AnyResponse, ErrorCode};

@@ -2,9 +2,8 @@
 //! own address to the front, so a node that looks for a leader would ask only itself.
 
 use super::{Failed, Peer, Shared, dial};
-use quorate_base::Epoch;
+use quorate_base::{Epoch, HostPort};
 use quorate_client::{ClientError, identity_request, other_machines};
-use quorate_config::address::HostPort;
 use quorate_node::{PeerAddress, RpcFailure};
 use quorate_protocol::{AnyRequest, AnyResponse};
 use std::net::SocketAddr;
