@@ -24,3 +24,6 @@ pub use incident::{Incident, LogLevel};
 pub use prng::Prng;
 pub use time::{Now, Time};
 pub use uuid::{ParseUuidError, Uuid};
+
+/// The name of the topic whose only partition is the metadata log.
+pub const METADATA_TOPIC: &str = "__cluster_metadata";

@@ -8,7 +8,7 @@ use quorate_protocol::{AnyRequest, AnyResponse, ApiKey, Request};
 use quorate_security::outgoing::ClientSecurity;
 use std::fmt;
 use std::io::{ErrorKind, Read};
-use std::net::SocketAddr;
+use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -57,6 +57,9 @@ impl Default for Options {
 }
 
 /// A blocking connection to a broker or controller, for one thread.
+///
+/// If it is dropped while a request has no response, the system stops sending that request. So it cannot overtake later ones on
+/// another connection when the network is back.
 pub struct Connection {
     stream: Stream,
     /// The address of the name at which it was opened.
@@ -66,6 +69,17 @@ pub struct Connection {
     is_served: bool,
     /// Other machines with the same name, which were not asked yet.
     others: Vec<SocketAddr>,
+}
+
+/// Makes the calls on a [`Connection`] fail when it is dropped. Another thread may do that.
+#[derive(Debug)]
+pub struct Interrupter(TcpStream);
+
+impl Drop for Interrupter {
+    fn drop(&mut self) {
+        // The connection may have ended already.
+        let _ = self.0.shutdown(Shutdown::Both);
+    }
 }
 
 /// Returns a new connection if it is of use.
@@ -111,6 +125,11 @@ impl Connection {
                 Connection::connect_to_any(&name, &all, options, check).ok()
             })
         }
+    }
+
+    /// A handle that keeps the socket open until it is dropped. Fails if the process may open no more files.
+    pub fn interrupter(&self) -> Result<Interrupter, ClientError> {
+        self.stream.socket().try_clone().map(Interrupter).map_err(|source| self.io(source))
     }
 
     /// The address to which its name was resolved.
@@ -330,7 +349,8 @@ impl Connection {
         if bytes.is_empty() {
             return Ok(());
         }
-        self.stream.send(&bytes).map_err(|source| self.io(source))
+        let guarded = self.stream.set_discards_on_close(self.session.pending() > 0);
+        guarded.and_then(|()| self.stream.send(&bytes)).map_err(|source| self.io(source))
     }
 
     /// Waits for bytes, and sends what the session returns for them.
@@ -350,6 +370,9 @@ impl Connection {
             0 => Err(ClientError::Closed { address: self.address().to_owned() }),
             read => {
                 self.session.receive(&buffer[..read], Instant::now())?;
+                if self.session.awaited().is_none() {
+                    self.stream.set_discards_on_close(false).map_err(|source| self.io(source))?;
+                }
                 self.flush()
             }
         }
@@ -377,33 +400,65 @@ fn is_preliminary(api: ApiKey) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use quorate_base::NodeId;
+    use quorate_protocol::ErrorCode;
     use quorate_protocol::header::{RequestFrame, encode_response};
+    use quorate_protocol::messages::DescribeConfigsResponse;
+    use quorate_protocol::messages::api_versions_response::ApiVersion;
+    use quorate_protocol::messages::describe_configs_response::DescribeConfigsResult;
     use std::io::Write;
     use std::net::TcpListener;
+    use std::thread::JoinHandle;
 
     fn listen() -> (SocketAddr, TcpListener) {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         (listener.local_addr().unwrap(), listener)
     }
 
+    /// Accepts one connection, and gives these responses.
+    fn serve(listener: TcpListener, responses: Vec<AnyResponse>) -> JoinHandle<TcpStream> {
+        std::thread::spawn(move || {
+            let (mut stream, _) = listener.accept().unwrap();
+            for response in responses {
+                let mut length = [0; 4];
+                stream.read_exact(&mut length).unwrap();
+                let mut frame = vec![0; u32::from_be_bytes(length) as usize];
+                stream.read_exact(&mut frame).unwrap();
+                let request = RequestFrame::decode(frame.into()).unwrap();
+                let frame =
+                    encode_response(&response, request.version, request.correlation_id).unwrap();
+                stream.write_all(&(frame.len() as u32).to_be_bytes()).unwrap();
+                stream.write_all(&frame).unwrap();
+            }
+            stream
+        })
+    }
+
+    #[test]
+    fn broker_that_refuses_the_id_is_another_one() {
+        use ErrorCode::{ClusterAuthorizationFailed, InvalidRequest};
+        for (error, is_used) in [(ClusterAuthorizationFailed, true), (InvalidRequest, false)] {
+            let api_key = ApiKey::DescribeConfigs.id();
+            let api_keys = vec![ApiVersion { api_key, max_version: 4, ..Default::default() }];
+            let results =
+                vec![DescribeConfigsResult { error_code: error.code(), ..Default::default() }];
+            let responses = vec![
+                ApiVersionsResponse { api_keys, ..Default::default() }.into(),
+                DescribeConfigsResponse { results, ..Default::default() }.into(),
+            ];
+            let (at, listener) = listen();
+            let _server = serve(listener, responses);
+            let opened =
+                Connection::connect_to_broker(&at.to_string(), NodeId(3), Options::default());
+            assert_eq!(opened.is_ok(), is_used, "{opened:?}");
+        }
+    }
+
     /// The system accepts connections for a frozen process, and so does a proxy.
     #[test]
     fn address_that_only_accepts_does_not_hide_the_next() {
         let ((silent, _frozen), (responds, listener)) = (listen(), listen());
-        let server = std::thread::spawn(move || {
-            let (mut stream, _) = listener.accept().unwrap();
-            let mut length = [0; 4];
-            stream.read_exact(&mut length).unwrap();
-            let mut frame = vec![0; u32::from_be_bytes(length) as usize];
-            stream.read_exact(&mut frame).unwrap();
-            let request = RequestFrame::decode(frame.into()).unwrap();
-            let response = ApiVersionsResponse::default().into();
-            let frame =
-                encode_response(&response, request.version, request.correlation_id).unwrap();
-            stream.write_all(&(frame.len() as u32).to_be_bytes()).unwrap();
-            stream.write_all(&frame).unwrap();
-            stream
-        });
+        let server = serve(listener, vec![ApiVersionsResponse::default().into()]);
         let connection =
             Connection::connect_to_any("name:1", &[silent, responds], Options::default(), Ok)
                 .unwrap();

@@ -2,15 +2,20 @@
 //! was copied from another cluster leads there. Most requests do not name their cluster, so that one would accept them.
 
 use crate::quorum::DIRECT_METADATA_VERSION;
-use crate::{CONTROLLERS, ClientError, Connection};
+use crate::{CONTROLLERS, ClientError, Connection, Options};
 use quorate_base::NodeId;
-use quorate_protocol::messages::{ApiVersionsRequest, DescribeClusterRequest};
+use quorate_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use quorate_protocol::messages::{
+    ApiVersionsRequest, DescribeClusterRequest, DescribeConfigsRequest,
+};
 use quorate_protocol::{ApiKey, ErrorCode};
 
 /// The first version of ApiVersions that can name a node.
 const FIRST_WITH_IDENTITY: i16 = 5;
 /// In that request: only the cluster is checked.
 const ANY_NODE: NodeId = NodeId(-1);
+/// The number of the resource type "broker" in configuration requests.
+const BROKER: i8 = 4;
 
 /// A request that only this node of this cluster accepts (KIP-1242). Kafka before 4.4 accepts it for any node.
 pub fn identity_request(cluster_id: &str, node: NodeId) -> ApiVersionsRequest {
@@ -22,6 +27,41 @@ pub fn identity_request(cluster_id: &str, node: NodeId) -> ApiVersionsRequest {
 }
 
 impl Connection {
+    /// Like [`Connection::connect`], but fails with [`ClientError::Connect`] if another broker responds, as after a stale DNS record.
+    /// Requests for replicas and disks name no broker, so that one would describe its own.
+    ///
+    /// Nothing is checked for a negative id, or for a user without DESCRIBE_CONFIGS on the cluster.
+    pub fn connect_to_broker(
+        address: &str,
+        broker: NodeId,
+        options: Options,
+    ) -> Result<Connection, ClientError> {
+        let mut connection = Connection::connect(address, options)?;
+        if broker < NodeId(0) || connection.version_for(ApiKey::DescribeConfigs).is_none() {
+            return Ok(connection);
+        }
+        // A broker describes only its own settings.
+        let own = DescribeConfigsResource {
+            resource_type: BROKER,
+            resource_name: broker.to_string().into(),
+            configuration_keys: Some(vec!["node.id".into()]),
+            ..Default::default()
+        };
+        let response = connection
+            .call(DescribeConfigsRequest { resources: vec![own], ..Default::default() })?;
+        if response.results.iter().all(|it| it.error_code != ErrorCode::InvalidRequest.code()) {
+            return Ok(connection);
+        }
+        let why = format!(
+            "another broker than {broker} responds at {}. Check DNS, and the brokers' advertised.listeners",
+            connection.resolved()
+        );
+        Err(ClientError::Connect {
+            address: address.to_owned(),
+            source: std::io::Error::other(why),
+        })
+    }
+
     /// Whether the server says that it is not this node of this cluster. That needs no permission.
     pub fn is_other_node(&mut self, cluster_id: &str, node: NodeId) -> Result<bool, ClientError> {
         if self.version_for(ApiKey::ApiVersions) < Some(FIRST_WITH_IDENTITY) {

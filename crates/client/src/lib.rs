@@ -38,7 +38,7 @@ pub use admin::{Admin, NewTopic, quorum_request};
 pub use async_connection::{AsyncConnection, AsyncStream};
 pub use attempts::Attempts;
 pub use brokers::{Brokers, Coordinator, CurrentBroker, Leader, TopicPartition};
-pub use connection::{Connection, Options};
+pub use connection::{Connection, Interrupter, Options};
 pub use controllers::controller_addresses;
 pub use error::ClientError;
 pub use first_response::{first_of_name, first_response, other_machines};

@@ -26,7 +26,7 @@ use quorate_protocol::{ApiKey, ErrorCode};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-const TOPIC: &str = "__cluster_metadata";
+const TOPIC: &str = quorate_base::METADATA_TOPIC;
 /// Topics have ids from this version on; Kafka's raft layer rejects older requests.
 const FETCH_VERSION_MIN: i16 = 13;
 /// Kafka's largest batch.

@@ -56,7 +56,7 @@ impl Stream {
         Ok(Stream::Tls(Box::new(StreamOwned::new(connection, socket))))
     }
 
-    fn socket(&self) -> &TcpStream {
+    pub(crate) fn socket(&self) -> &TcpStream {
         match self {
             Stream::Plain(socket) => socket,
             Stream::Tls(stream) => &stream.sock,
@@ -67,6 +67,12 @@ impl Stream {
     pub fn set_read_timeout(&self, timeout: Option<Duration>) -> io::Result<()> {
         // The operating system accepts no timeout of zero.
         self.socket().set_read_timeout(timeout.map(|it| it.max(Duration::from_millis(1))))
+    }
+
+    /// Whether the system drops the bytes that are not delivered when this socket is closed, or its process ends. Otherwise it
+    /// keeps sending them for minutes.
+    pub(crate) fn set_discards_on_close(&self, discards: bool) -> io::Result<()> {
+        socket2::SockRef::from(self.socket()).set_linger(discards.then_some(Duration::ZERO))
     }
 
     /// Sets the timeout for each write from now on.

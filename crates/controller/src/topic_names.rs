@@ -3,8 +3,7 @@
 /// Longest name of a topic, in bytes.
 pub const MAX_NAME_LENGTH: usize = 249;
 
-/// The metadata log's name, which no topic may have.
-pub const METADATA_TOPIC: &str = "__cluster_metadata";
+pub use quorate_base::METADATA_TOPIC;
 
 /// Checks the name of a new topic, and returns the problem if it is invalid.
 pub fn validate(name: &str) -> Result<(), String> {

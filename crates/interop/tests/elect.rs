@@ -2,7 +2,7 @@
 
 use crate::damage::{brokers, create, numbers, version_or, write};
 use quorate_base::NodeId;
-use quorate_client::Admin;
+use quorate_client::{Admin, Connection, Options};
 use quorate_interop::{
     Cluster, DEADLINE, KafkaVersion, STOP_DEADLINE, TestResult, ToolOutput, ensure, run_quorate,
     wait_for,
@@ -48,6 +48,20 @@ fn replica_with_the_latest_records_leads() -> TestResult<()> {
         cluster.broker(id).start()?;
     }
     cluster.await_brokers()?;
+
+    // A stale DNS record has this effect.
+    let at_third = |id| {
+        Connection::connect_to_broker(
+            &cluster.brokers[&3].address(),
+            NodeId(id),
+            Options::default(),
+        )
+    };
+    at_third(3)?;
+    ensure!(
+        at_third(2).is_err_and(|it| it.to_string().contains("another broker than 2")),
+        "broker 3 passes for 2"
+    );
 
     let line = ["--all-topic-partitions", "--execute"];
     elect(&cluster, &line)?.ends_with(1, "It leads as soon as it starts")?;

@@ -33,7 +33,7 @@ fn describe(
     options: &Options,
 ) -> Result<BTreeMap<u32, Disk>, ClientError> {
     let request = DescribeLogDirsRequest { topics: None, ..Default::default() };
-    let mut connection = Connection::connect(address, options.clone())?;
+    let mut connection = Connection::connect_to_broker(address, broker, options.clone())?;
     let (sender, result) = std::sync::mpsc::channel();
     std::thread::spawn(move || {
         drop(sender.send(listings::in_turn(&mut connection, |it| it.call(request))))

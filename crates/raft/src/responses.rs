@@ -8,7 +8,7 @@ use quorate_base::{Epoch, NodeId, ReplicaKey};
 use quorate_protocol::{AnyResponse, ErrorCode, KStr};
 
 /// Name of the topic that holds the metadata log.
-pub(crate) const TOPIC: &str = "__cluster_metadata";
+pub(crate) const TOPIC: &str = quorate_base::METADATA_TOPIC;
 
 /// The leader as a response names it: none if it has no endpoint on the requester's listener. A leader id without an address makes a Java peer stop fetching until it restarts.
 pub(crate) struct NamedLeader {

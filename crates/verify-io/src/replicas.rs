@@ -239,7 +239,7 @@ impl Replicas {
                          each its own address in advertised.listeners"
                     )));
                 }
-                Connection::connect(address, self.client.clone())?
+                Connection::connect_to_broker(address, broker, self.client.clone())?
             }
         };
         connection.start(&request)?;

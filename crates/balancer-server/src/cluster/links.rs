@@ -55,7 +55,7 @@ impl SilentBrokers {
             *probe = Probe::Running;
             let (broker, all, options) = (*broker, self.clone(), options.clone());
             std::thread::spawn(move || {
-                let works = Connection::connect(&address, options).is_ok();
+                let works = Connection::connect_to_broker(&address, broker, options).is_ok();
                 match all.lock().get_mut(&broker) {
                     Some(probe) if !works => *probe = Probe::Due(Instant::now() + PROBE_INTERVAL),
                     _ => {}
@@ -287,7 +287,8 @@ impl BrokerLinks {
         let address = self.addresses.get(&broker).ok_or_else(unknown)?.clone();
         let (idle, options) = (self.idle.remove(&broker), self.options.clone());
         Ok(move || {
-            let connection = idle.map_or_else(|| Connection::connect(&address, options), Ok);
+            let connection =
+                idle.map_or_else(|| Connection::connect_to_broker(&address, broker, options), Ok);
             let mut connection = match connection {
                 Ok(connection) => connection,
                 Err(error) => return (None, Err(error)),

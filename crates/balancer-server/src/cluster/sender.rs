@@ -197,9 +197,8 @@ impl RequestSender {
                 {
                     Ok((address, connection))
                 }
-                (Some(address), _) => {
-                    Connection::connect(&address, client).map(|connection| (address, connection))
-                }
+                (Some(address), _) => Connection::connect_to_broker(&address, broker, client)
+                    .map(|connection| (address, connection)),
             };
             if !stage.leave_connecting(Stage::Writing) {
                 return;
