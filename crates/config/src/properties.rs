@@ -76,6 +76,20 @@ pub enum PropertiesError {
     },
 }
 
+impl PropertiesError {
+    /// Whether the disk or the system has failed, so that the same file may work a moment later.
+    pub fn may_pass(&self) -> bool {
+        use std::io::ErrorKind::{
+            InvalidFilename, IsADirectory, NotADirectory, NotFound, PermissionDenied,
+        };
+        let PropertiesError::Unreadable { why, .. } = self else { return false };
+        !matches!(
+            why.kind(),
+            NotFound | PermissionDenied | IsADirectory | NotADirectory | InvalidFilename
+        )
+    }
+}
+
 /// The settings of a file, in order. The last one of the same name counts.
 #[derive(Clone, Debug, Default)]
 pub struct Properties {

@@ -438,7 +438,10 @@ fn read_controller(v: &mut Values<'_>, properties: &Properties) -> ControllerSet
         default_replication_factor: v.number("default.replication.factor"),
         min_insync_replicas: v.number("min.insync.replicas"),
         delegation_tokens: DelegationTokenSettings {
-            secret_key: v.present("delegation.token.secret.key").map(|p| Secret::new(&p.value)),
+            secret_key: v
+                .present("delegation.token.secret.key")
+                .or_else(|| v.present_by_any_name(table::OLD_TOKEN_KEY))
+                .map(|p| Secret::new(&p.value)),
             max_lifetime: v.millis("delegation.token.max.lifetime.ms"),
             expiry_time: v.millis("delegation.token.expiry.time.ms"),
             expiry_check_interval: v.millis("delegation.token.expiry.check.interval.ms"),

@@ -98,6 +98,9 @@ pub fn group_synonym(name: &str) -> Option<&'static str> {
     (setting.listing == Listing::Always).then_some(setting.name)
 }
 
+/// Kafka 3.9 still accepts this name for `delegation.token.secret.key`, and so does Quorate.
+pub const OLD_TOKEN_KEY: &str = "delegation.token.master.key";
+
 /// Whether a Quorate controller reads the node setting with this name.
 pub fn is_read_by_controllers(name: &str) -> bool {
     find(name).is_some_and(|it| it.doc.is_some())
@@ -151,6 +154,12 @@ pub fn find_own_dynamic(name: &str) -> Option<&'static Setting> {
 /// Whether an older Kafka had a node setting with this name.
 pub fn is_retired(name: &str) -> bool {
     RETIRED.lines().any(|retired| retired == name)
+}
+
+/// Whether this is a broker's number of threads. Kafka accepts only half to twice the present number. A broker that starts in KRaft
+/// mode compares the dynamic value with its file, and if it refuses one, it ignores all dynamic settings.
+pub fn is_thread_count(name: &str) -> bool {
+    name.contains(".thread") || name == "num.replica.fetchers"
 }
 
 /// Whether the value of a node setting must not be shown: passwords, and settings that this release does not know.

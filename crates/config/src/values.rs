@@ -82,8 +82,12 @@ impl<'a> Values<'a> {
 
     /// The setting, if it exists and is not empty.
     pub fn present(&self, name: &str) -> Option<&'a Property> {
-        let properties = self.properties;
-        properties.get(row(name).name).filter(|property| !property.value.is_empty())
+        self.present_by_any_name(row(name).name)
+    }
+
+    /// The same for a name that need not be in the table.
+    pub fn present_by_any_name(&self, name: &str) -> Option<&'a Property> {
+        self.properties.get(name).filter(|property| !property.value.is_empty())
     }
 
     /// The effective value as text. If a required one is missing, that is a problem.

@@ -11,7 +11,7 @@ use crate::user_settings::{
 };
 use kube::ResourceExt;
 use kube::api::DynamicObject;
-use quorate_config::table::{find_in_kafka, row};
+use quorate_config::table::{find_in_kafka, is_thread_count, row};
 use quorate_reconciler::{
     AdoptionCommand, Claim, Command, KafkaRebalance, KafkaSpec, NodePool, Queue, RebalanceSpec,
     Roles, Shape, Volume,
@@ -115,12 +115,6 @@ pub fn is_dynamic(name: &str) -> bool {
     find_in_kafka(name).is_some_and(|it| it.is_dynamic && !it.is_secret())
         && !OWN.iter().any(|it| name.starts_with(it))
         && !is_thread_count(name)
-}
-
-/// Kafka accepts only half to twice the present number of threads. A broker that starts compares the dynamic value with its file, and
-/// if it refuses one, it ignores all dynamic settings.
-fn is_thread_count(name: &str) -> bool {
-    name.contains(".thread") || name == "num.replica.fetchers"
 }
 
 /// A `KafkaNodePool`.

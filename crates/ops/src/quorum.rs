@@ -121,7 +121,7 @@ impl Program {
 }
 
 /// A setting as DescribeConfigs returns it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Setting {
     /// `None` if it is secret or not set.
     pub value: Option<String>,
@@ -129,6 +129,8 @@ pub struct Setting {
     pub in_file: bool,
     /// The default of the node's release; `None` if it has none, or does not report it.
     pub default: Option<String>,
+    /// What the node's file says, also if a dynamic value overrides that. `None` if it says nothing, or the value is secret.
+    pub file_value: Option<String>,
 }
 
 impl ObservedQuorum {

@@ -442,7 +442,7 @@ mod tests {
         seen.finalized.insert("metadata.version".to_owned(), 21);
         for (id, value) in (1..).zip(lists) {
             let value = value.map(str::to_owned);
-            let setting = Setting { value, in_file: true, default: None };
+            let setting = Setting { value, in_file: true, ..Setting::default() };
             let info = ControllerInfo {
                 program: Program::Quorate,
                 supported: BTreeMap::new(),

@@ -337,7 +337,8 @@ mod tests {
         observed.reports =
             with(10_002, NodeReport { own_broker: Some(NodeId(2)), ..Default::default() });
         for (id, value) in [(observed.leader_id, "1"), (NodeId(10_002), "2")] {
-            let setting = Setting { value: Some(value.into()), in_file: true, default: None };
+            let setting =
+                Setting { value: Some(value.into()), in_file: true, ..Setting::default() };
             let settings = [("min.insync.replicas".into(), setting)].into();
             let info = Ok(ControllerInfo {
                 program: Program::Quorate,
@@ -353,7 +354,8 @@ mod tests {
     fn kafkas_combined_node_has_one_id() {
         let mut observed = quorum(&[]);
         for (id, roles) in [(NodeId(1), "controller"), (NodeId(2), "controller, broker")] {
-            let setting = Setting { value: Some(roles.into()), in_file: true, default: None };
+            let setting =
+                Setting { value: Some(roles.into()), in_file: true, ..Setting::default() };
             let settings = [("process.roles".into(), setting)].into();
             let info = Ok(ControllerInfo {
                 program: Program::Kafka,

@@ -2,7 +2,7 @@
 //! tests in `crates/interop/tests/migrate_zk_check.rs`, with a real ZooKeeper.
 
 use crate::zookeeper_world::{BEFORE_COPY, COPIED, DUAL_WRITE, FINISHED, FLAG, NEVER, World};
-use quorate_base::NodeId;
+use quorate_base::{NodeId, Uuid};
 use quorate_config::Properties;
 use quorate_ops::health::TimedReport;
 use quorate_ops::report::NodeReport;
@@ -10,7 +10,7 @@ use quorate_ops::zookeeper::{BrokerSettings, ControlFault, Phase, Verdict};
 use quorate_ops::{Program, Severity};
 use quorate_protocol::MetadataRecord;
 use quorate_protocol::records::{AccessControlEntryRecord, ConfigRecord};
-use quorate_zookeeper::{BrokerNode, ControllerNode, MigrationNode, MigrationProgress};
+use quorate_zookeeper::{BrokerNode, ControllerNode, MigrationNode, MigrationProgress, TopicNode};
 use std::time::Duration;
 
 #[test]
@@ -411,4 +411,42 @@ fn broker_must_keep_an_authorizer_in_kraft_mode() {
     assert!(found(&world).is_empty(), "there are no ACLs");
     world.apply(AccessControlEntryRecord::default().into());
     assert!(matches!(&found(&world)[..], [only] if only.starts_with("REFUSED broker 2")));
+}
+
+#[test]
+fn dynamic_setting_that_voids_the_others_in_kraft_mode_is_refused() {
+    let is_refused = |of: &str, name: &str, value: &str| {
+        let mut world = World::new();
+        world.set(1, "num.replica.fetchers", "1", Some("1"));
+        world.set(1, "num.network.threads", "12", Some("3"));
+        world.set(1, "log.retention.ms", "1", None);
+        world.set(1, "listeners", "A://a:1, B://a:2", None);
+        world.zookeeper.broker_configs.insert(of.into(), [(name.into(), value.into())].into());
+        let found = world.check(Severity::Refusal).0;
+        found.iter().any(|it| it.starts_with("REFUSED broker 1") && it.contains(name))
+    };
+    assert_eq!(
+        ["2", "4"].map(|it| is_refused("<default>", "num.replica.fetchers", it)),
+        [false, true]
+    );
+    let threads = |it| is_refused("1", "listener.name.a.num.network.threads", it);
+    assert_eq!(["5", "6", "24", "25"].map(threads), [true, false, false, true]);
+    assert!(
+        !is_refused("2", "num.replica.fetchers", "4") && !is_refused("1", "log.retention.ms", "9")
+    );
+    for name in ["advertised.listeners", "listeners"] {
+        assert_eq!(
+            ["B://a:2,A://a:1", "A://b:1,B://a:2"].map(|it| is_refused("1", name, it)),
+            [false, true]
+        );
+    }
+}
+
+#[test]
+fn topic_with_the_name_of_the_metadata_log_is_refused() {
+    let mut world = World::new();
+    let topic = TopicNode { id: Some(Uuid::from_u128(7)), partitions: Default::default() };
+    world.zookeeper.topics.insert("__cluster_metadata".into(), topic);
+    let found = world.check(Severity::Refusal).0;
+    assert!(found.iter().any(|it| it.starts_with("REFUSED topic __cluster_metadata")), "{found:?}");
 }

@@ -56,6 +56,7 @@ pub fn setting(value: &str, default: Option<&str>) -> Setting {
         value: Some(value.to_owned()),
         in_file: default != Some(value),
         default: default.map(str::to_owned),
+        file_value: (default != Some(value)).then(|| value.to_owned()),
     }
 }
 

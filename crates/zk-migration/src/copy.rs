@@ -3,7 +3,7 @@
 use crate::passwords::is_password;
 use crate::problem::some_of;
 use crate::{DriverConfig, QuorumState};
-use quorate_base::{NodeId, Prng, Uuid};
+use quorate_base::{METADATA_TOPIC, NodeId, Prng, Uuid};
 use quorate_config::ZK_MIGRATION_FLAG as FLAG;
 use quorate_metadata::{ConfigResourceKind, ZooKeeperCopy};
 use quorate_protocol::MetadataRecord;
@@ -71,6 +71,11 @@ fn unsettled(zookeeper: &ClusterState) -> Option<String> {
     if let Some(names) = some_of(without_id.map(|(name, _)| name)) {
         return Some(format!(
             "topic(s) {names} have no id. Restart the broker that is the controller: the next one adds it"
+        ));
+    }
+    if zookeeper.topics.contains_key(METADATA_TOPIC) {
+        return Some(format!(
+            "ZooKeeper has a topic {METADATA_TOPIC}, whose folder brokers need for the metadata. Delete that topic"
         ));
     }
     if let Some(names) = some_of(&zookeeper.deletions) {

@@ -85,6 +85,23 @@ impl BrokerRequest {
         self.api().0
     }
 
+    /// A request without any effect, which the right broker refuses with STALE_BROKER_EPOCH.
+    ///
+    /// No request names its receiver, and a broker obeys any with its own epoch or a later one. So a stale DNS record would give it the
+    /// partitions of a broker that has registered after it. Such a broker does not refuse the epoch before this one.
+    pub fn identity_probe(&self) -> BrokerRequest {
+        BrokerRequest {
+            // A broker of another cluster must not remember this controller's epoch.
+            controller_epoch: 0,
+            broker_epoch: self.broker_epoch - 1,
+            instruction: Instruction::Delete(Vec::new()),
+            new_replicas: BTreeSet::new(),
+            controller: self.controller,
+            listener: self.listener.clone(),
+            image: self.image.clone(),
+        }
+    }
+
     /// Name, key and version.
     fn api(&self) -> (&'static str, i16, i16) {
         match self.instruction {

@@ -115,6 +115,15 @@ fn topic_waits_until_its_settings_fit_into_zookeeper() {
 }
 
 #[test]
+fn topic_with_the_name_of_the_metadata_log_is_not_copied() {
+    let mut world = World::new(BEFORE);
+    let other = world.zookeeper.text("/brokers/topics/orders");
+    world.zookeeper.put("/brokers/topics/__cluster_metadata", &other);
+    world.settle();
+    assert!(!world.is_copied() && world.has_logged("whose folder brokers need"));
+}
+
+#[test]
 fn partition_without_epochs_left_is_not_copied() {
     let mut world = World::new(BEFORE);
     let mut state: serde_json::Value =

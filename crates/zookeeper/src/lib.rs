@@ -20,7 +20,7 @@ pub use comparable::{
     comparable_quorum, comparable_zookeeper, lacks_producer_ids, without_secrets,
 };
 pub use layout::{Entry, config_data};
-pub use records::{ConvertedMetadata, convert};
+pub use records::{ConvertedMetadata, DEFAULT, convert};
 pub use rights::{Grant, Identity, Rights};
 pub use write::Write;
 pub use znodes::{Found, Read, Znode, Znodes, path};

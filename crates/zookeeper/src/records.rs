@@ -16,7 +16,7 @@ use quorate_protocol::records::{
 use std::collections::BTreeMap;
 
 /// The name of the default entity in a path.
-pub(crate) const DEFAULT: &str = "<default>";
+pub const DEFAULT: &str = "<default>";
 pub(crate) const LITERAL: i8 = 3;
 pub(crate) const PREFIXED: i8 = 4;
 /// The operations of ACLs in the order of their numbers, which start at 2.

@@ -4,7 +4,6 @@ use crate::command_config::access_denied;
 use crate::failure::Failure;
 use quorate_base::NodeId;
 use quorate_client::{Admin, Brokers, ClientError, Options, TopicPartition};
-use quorate_protocol::ErrorCode;
 use quorate_protocol::messages::describe_topic_partitions_request::{Cursor, TopicRequest};
 use quorate_protocol::messages::describe_topic_partitions_response::DescribeTopicPartitionsResponsePartition as Described;
 use quorate_protocol::messages::elect_leaders_request::TopicPartitions;
@@ -12,6 +11,7 @@ use quorate_protocol::messages::list_partition_reassignments_request::ListPartit
 use quorate_protocol::messages::{
     DescribeTopicPartitionsRequest, ElectLeadersRequest, ListPartitionReassignmentsRequest,
 };
+use quorate_protocol::{ApiKey, ErrorCode};
 use quorate_verify::{Election, Leaderless, ReplicaEnd};
 use quorate_verify_io::{FindError, Replicas, Target, find};
 use std::collections::{BTreeMap, BTreeSet};
@@ -180,8 +180,16 @@ impl Cluster {
     }
 
     fn describe(&mut self, target: &Target) -> Result<Described, ClientError> {
+        let connection = self.admin.connection();
+        if connection.version_for(ApiKey::DescribeTopicPartitions).is_none() {
+            return Err(ClientError::Unexpected(format!(
+                "the broker at {} runs in ZooKeeper mode, or is older than Kafka 3.9. During a migration, restart the remaining brokers in \
+                 KRaft mode first",
+                connection.address()
+            )));
+        }
         let name = || target.topic.as_str().into();
-        let response = self.admin.connection().call(DescribeTopicPartitionsRequest {
+        let response = connection.call(DescribeTopicPartitionsRequest {
             topics: vec![TopicRequest { name: name(), ..Default::default() }],
             response_partition_limit: 1,
             cursor: Some(Cursor {

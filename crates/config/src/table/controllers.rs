@@ -175,7 +175,7 @@ const SECURITY: &[Setting] = &[
     text("sasl.oauthbearer.client.credentials.client.id").doc("This node's id at the token endpoint; by default `clientId` of the login module."),
     password("sasl.oauthbearer.client.credentials.client.secret").doc("Its secret; by default `clientSecret` of the login module."),
     text("sasl.oauthbearer.scope").doc("The requested scope of the token; by default `scope` of the login module."),
-    password("delegation.token.secret.key").doc("Key that signs delegation tokens. Without it, tokens are disabled. Must be the same on all nodes."),
+    password("delegation.token.secret.key").doc("Key that signs delegation tokens. Without it, tokens are disabled. Must be the same on all nodes. The old name `delegation.token.master.key` works too."),
     long("delegation.token.max.lifetime.ms").default("604800000").at_least(1).doc("Longest lifetime of a token, including renewals."),
     long("delegation.token.expiry.time.ms").default("86400000").at_least(1).doc("Lifetime of a token without renewal."),
     long("delegation.token.expiry.check.interval.ms").default("3600000").at_least(1).doc("How often expired tokens are removed."),

@@ -34,6 +34,7 @@ pub(super) fn check(
     }
     let ignored = properties
         .iter()
+        .filter(|it| it.key != table::OLD_TOKEN_KEY)
         .filter(|it| table::is_ignored(&it.key) && !REPORTERS.contains(&it.key.as_str()));
     let is_unread =
         |key: &&str| !secures_listener(key, properties.value("controller.listener.names"));
@@ -227,6 +228,15 @@ mod tests {
     }
 
     #[test]
+    fn old_name_of_the_key_for_tokens_works() {
+        let line = "delegation.token.master.key=k";
+        assert_eq!(checked(line).0, []);
+        let properties = Properties::parse(format!("{GOOD}{line}").as_bytes(), "f").unwrap();
+        let config = ServerConfig::from_properties(&properties).unwrap();
+        assert_eq!(config.controller.delegation_tokens.secret_key.unwrap().reveal(), "k");
+    }
+
+    #[test]
     fn login_module_that_kafka_ignores_gets_a_warning() {
         let with = |prefix: &str| {
             checked(&format!(
@@ -298,7 +308,7 @@ mod tests {
         let running = |key: &str, value: &str| {
             (
                 key.to_owned(),
-                Setting { value: Some(value.to_owned()), in_file: true, default: None },
+                Setting { value: Some(value.to_owned()), in_file: true, ..Setting::default() },
             )
         };
         let mut settings: BTreeMap<String, Setting> =

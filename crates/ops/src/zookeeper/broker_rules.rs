@@ -5,8 +5,10 @@ use crate::findings::Severity::{Note, Refusal, Warning};
 use crate::findings::{Findings, listed};
 use crate::quorum::list;
 use quorate_base::NodeId;
+use quorate_config::{parts, table};
 use quorate_protocol::features::MetadataVersion;
-use std::collections::BTreeMap;
+use quorate_zookeeper::DEFAULT;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) const PROTOCOL_VERSION: &str = "inter.broker.protocol.version";
 const SECRET: &str = "password.encoder.secret";
@@ -212,6 +214,46 @@ pub(super) fn log_directories(it: &Observation<'_>, findings: &mut Findings) {
             findings.add(Warning, &format!("broker {id}"), text);
         }
     }
+}
+
+/// In ZooKeeper mode, a broker starts with its dynamic settings. In KRaft mode, it starts with its file, and takes them for a change.
+/// If it refuses one, it ignores all the others too.
+pub(super) fn dynamic_settings_that_kraft_refuses(it: &Observation<'_>, findings: &mut Findings) {
+    for (id, settings) in it.settings() {
+        let own = id.to_string();
+        let dynamic =
+            [DEFAULT, &own].into_iter().filter_map(|of| it.zookeeper.broker_configs.get(of));
+        let refused =
+            dynamic.flatten().filter(|(name, new)| is_refused_change(settings, name, new));
+        let refused = Vec::from_iter(refused.map(|(name, new)| format!("{name}={new}")));
+        if !refused.is_empty() {
+            let text = format!(
+                "in KRaft mode, it would refuse the dynamic setting(s) {}, because its file has other values. It would then ignore its \
+                 other dynamic settings too, and could delete records by the retention in its file. Write these values into its file, \
+                 and restart it in its present mode. Or delete the dynamic ones",
+                listed(&refused)
+            );
+            findings.add(Refusal, &format!("broker {id}"), text);
+        }
+    }
+}
+
+fn is_refused_change(settings: &BrokerSettings, name: &str, new: &str) -> bool {
+    let at_start = |name: &str| {
+        let setting = settings.get(name)?;
+        setting.file_value.as_deref().or(setting.default.as_deref())
+    };
+    let is_advertised = name == "advertised.listeners"
+        || name == "listeners" && value(settings, "advertised.listeners").is_empty();
+    if is_advertised {
+        let old = at_start(name).or_else(|| at_start("listeners")).unwrap_or_default();
+        return BTreeSet::from_iter(parts(old)) != BTreeSet::from_iter(parts(new));
+    }
+    let old = at_start(name).or_else(|| at_start(table::find_prefixed(name)?.name));
+    let number = |text: &str| text.trim().parse::<i32>().ok().map(i64::from);
+    let counts = old.and_then(number).zip(number(new));
+    table::is_thread_count(name)
+        && counts.is_some_and(|(old, new)| !(old / 2..=old * 2).contains(&new))
 }
 
 pub(super) fn java_classes_and_old_formats(it: &Observation<'_>, findings: &mut Findings) {

@@ -200,7 +200,7 @@ type Rule = fn(&Observation<'_>, &mut Findings);
 
 /// All rules, each with the last phase in which it applies. The numbers are those of the failures in the project's research
 /// of the migration.
-const RULES: [(Phase, Rule); 44] = [
+const RULES: [(Phase, Rule); 46] = [
     (Phase::Finished, access_rules::brokers_of_other_cluster),
     (Phase::DualWrite, znode_rules::no_controller),
     (Phase::DualWrite, znode_rules::unreadable_znodes),
@@ -210,9 +210,10 @@ const RULES: [(Phase, Rule); 44] = [
     (Phase::WaitingForBrokers, znode_rules::missing_brokers), // R8
     (Phase::DualWrite, znode_rules::work_in_progress), // R17
     (Phase::WaitingForBrokers, znode_rules::topics_without_id), // R18
+    (Phase::DualWrite, znode_rules::topic_with_name_of_metadata_log),
     (Phase::DualWrite, znode_rules::controller_without_quorum), // R19
-    (Phase::DualWrite, znode_rules::large_cluster), // R21
-    (Phase::DualWrite, znode_rules::unfinished_topics), // R25
+    (Phase::DualWrite, znode_rules::large_cluster),             // R21
+    (Phase::DualWrite, znode_rules::unfinished_topics),         // R25
     (Phase::Finished, quorum_rules::other_cluster),
     (Phase::DualWrite, quorum_rules::controllers_without_flag), // R4
     (Phase::Finished, quorum_rules::brokers_left_behind),       // R5
@@ -229,6 +230,7 @@ const RULES: [(Phase, Rule); 44] = [
     (Phase::WaitingForBrokers, broker_rules::broker_ids),              // R15
     (Phase::WaitingForBrokers, broker_rules::log_directories),         // R16
     (Phase::DualWrite, broker_rules::java_classes_and_old_formats),    // R22, R23
+    (Phase::DualWrite, broker_rules::dynamic_settings_that_kraft_refuses),
     (Phase::DualWrite, controller_rules::missing_authorizer),
     (Phase::Finished, controller_rules::broker_without_authorizer),
     (Phase::DualWrite, controller_rules::other_defaults),

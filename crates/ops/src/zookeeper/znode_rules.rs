@@ -3,7 +3,7 @@
 use super::{KraftQuorum, Observation, ROLLBACK, refuse};
 use crate::findings::Severity::{Wait, Warning};
 use crate::findings::{Findings, listed};
-use quorate_base::NodeId;
+use quorate_base::{METADATA_TOPIC, NodeId};
 use quorate_metadata::ZkMigration;
 use quorate_zookeeper::{MigrationNode, PartitionNode, path};
 use std::collections::{BTreeMap, BTreeSet};
@@ -179,6 +179,15 @@ pub(super) fn work_without(it: &Observation<'_>, lost: &BTreeSet<NodeId>, findin
     if !incomplete.is_empty() {
         let text = "have replicas that are not in sync";
         wait(format!("{} partition(s) {text}: {}", incomplete.len(), listed(&incomplete)));
+    }
+}
+
+/// CreateTopics refuses this name, but a client's request for metadata creates it.
+pub(super) fn topic_with_name_of_metadata_log(it: &Observation<'_>, findings: &mut Findings) {
+    if it.zookeeper.topics.contains_key(METADATA_TOPIC) {
+        let text = "a broker needs that folder for the metadata, and would replicate no partition. Delete the topic before any broker \
+                    gets the settings of the migration";
+        refuse(findings, &format!("topic {METADATA_TOPIC}"), text);
     }
 }
 

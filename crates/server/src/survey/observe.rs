@@ -256,10 +256,12 @@ fn settings(
             known => known,
         };
         let value = config.value.map(|value| value.to_string());
-        let default = config.synonyms.into_iter().find(|it| it.source == DEFAULT);
-        let default = default.and_then(|it| it.value).map(|value| value.to_string());
+        let [default, file_value] = [DEFAULT, STATIC_FILE].map(|source| {
+            let synonym = config.synonyms.iter().find(|it| it.source == source)?;
+            synonym.value.as_ref().map(|value| value.to_string())
+        });
         let in_file = config.config_source == STATIC_FILE;
-        let setting = Setting { value, in_file, default };
+        let setting = Setting { value, in_file, default, file_value };
         settings.insert(config.name.to_string(), setting);
     }
     Ok((program, settings))

@@ -2,14 +2,14 @@
 
 use super::Results;
 use quorate_base::NodeId;
-use quorate_client::{ClientError, Connection, Options};
-use quorate_protocol::ApiKey;
+use quorate_client::{ClientError, Connection, Interrupter, Options};
+use quorate_protocol::{ApiKey, ErrorCode};
 use quorate_security::outgoing::ClientSecurity;
 use quorate_zk_migration::{BrokerRequest, BrokerResponse, CallId, Event};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 /// A broker creates logs and starts fetchers before it responds. With thousands of partitions, that takes long.
@@ -17,16 +17,19 @@ const RESPONSE_TIME_MAX: Duration = Duration::from_secs(120);
 /// An idle connection is closed after this long, before the broker or a firewall does it.
 const IDLE_MAX: Duration = Duration::from_secs(30);
 
-/// The thread of a broker that was disconnected keeps its request until it ends. A broker decides how often that happens.
+/// The thread of a broker that was disconnected may still wait for a lookup or a login. A broker decides how often that happens.
 const THREADS_PER_BROKER_MAX: usize = 4;
 
 type Call = (CallId, String, Box<BrokerRequest>);
+
+/// Ends a thread's connection when it is dropped. The thread has only a weak reference.
+type Switch = Mutex<Option<Interrupter>>;
 
 /// The threads by broker.
 pub(super) struct BrokerConnections {
     options: Options,
     results: Results,
-    threads: BTreeMap<NodeId, mpsc::Sender<Call>>,
+    threads: BTreeMap<NodeId, (mpsc::Sender<Call>, Arc<Switch>)>,
     /// Each thread of a broker holds a clone, also after a disconnection.
     running: BTreeMap<NodeId, Arc<()>>,
 }
@@ -58,17 +61,18 @@ impl BrokerConnections {
             let _ = self.results.send(Event::Responded { call, broker, result });
             return;
         }
-        let thread = self.threads.entry(broker).or_insert_with(|| {
+        let (thread, _) = self.threads.entry(broker).or_insert_with(|| {
             let running = running.clone();
-            let (calls, inbox) = mpsc::channel();
+            let ((calls, inbox), switch) = (mpsc::channel(), Arc::default());
+            let line = Line { open: None, known: None, switch: Arc::downgrade(&switch) };
             let (options, results) = (self.options.clone(), self.results.clone());
             let thread = std::thread::Builder::new().name(format!("quorate-zk-{broker}"));
             // Without a thread the queue is closed, and the call fails below.
             let _ = thread.spawn(move || {
-                serve(broker, &inbox, &options, &results);
+                serve(broker, line, &inbox, &options, &results);
                 drop(running);
             });
-            calls
+            (calls, switch)
         });
         if thread.send((call, address, request)).is_err() {
             self.threads.remove(&broker);
@@ -77,22 +81,52 @@ impl BrokerConnections {
         }
     }
 
-    /// The broker's thread ends after its current request.
+    /// Ends the broker's thread, and takes its request back unless the broker has it. Arriving later, it would undo newer ones: a
+    /// broker would delete a replica that it has got again.
     pub(super) fn disconnect(&mut self, broker: NodeId) {
         self.threads.remove(&broker);
         self.running.retain(|_, it| Arc::strong_count(it) > 1);
     }
 }
 
-fn serve(broker: NodeId, inbox: &mpsc::Receiver<Call>, options: &Options, results: &Results) {
-    let (mut open, mut known) = (None, None);
+/// What a thread keeps between two requests.
+struct Line {
+    open: Option<Connection>,
+    known: KnownAddress,
+    switch: Weak<Switch>,
+}
+
+impl Line {
+    /// False if the driver has disconnected this thread.
+    fn set_interrupter(&self, new: Option<Interrupter>) -> bool {
+        let Some(switch) = self.switch.upgrade() else { return false };
+        *switch.lock().unwrap_or_else(PoisonError::into_inner) = new;
+        true
+    }
+
+    fn close(&mut self) {
+        self.open = None;
+        self.set_interrupter(None);
+    }
+}
+
+fn serve(
+    broker: NodeId,
+    mut line: Line,
+    inbox: &mpsc::Receiver<Call>,
+    options: &Options,
+    results: &Results,
+) {
     loop {
         match inbox.recv_timeout(IDLE_MAX) {
             Ok((call, address, request)) => {
-                let result = exchange(&mut open, &mut known, &address, options, &request);
+                let result = exchange(&mut line, &address, options, &request);
+                if result.is_err() {
+                    line.close();
+                }
                 let _ = results.send(Event::Responded { call, broker, result });
             }
-            Err(RecvTimeoutError::Timeout) => open = None,
+            Err(RecvTimeoutError::Timeout) => line.close(),
             Err(RecvTimeoutError::Disconnected) => return,
         }
     }
@@ -116,68 +150,63 @@ fn connect(
 }
 
 fn exchange(
-    open: &mut Option<Connection>,
-    known: &mut KnownAddress,
+    line: &mut Line,
     address: &str,
     options: &Options,
     request: &BrokerRequest,
 ) -> Result<BrokerResponse, String> {
-    let frame = request.encode().map_err(|why| format!("it cannot be encoded: {why}"))?;
-    let mut connection = match open.take().filter(|it| it.address() == address) {
+    let mut connection = match line.open.take().filter(|it| it.address() == address) {
         Some(connection) => connection,
-        None => connect(*known, request.broker_epoch, address, options)
-            .map_err(|why| why.to_string())?,
+        None => {
+            let mut new = connect(line.known, request.broker_epoch, address, options)
+                .map_err(|why| why.to_string())?;
+            if !line.set_interrupter(Some(new.interrupter().map_err(|why| why.to_string())?)) {
+                return Err("the request was given up".to_owned());
+            }
+            let response = call(&mut new, &request.identity_probe())?;
+            match ErrorCode::from_code(response.error_code) {
+                Some(ErrorCode::StaleBrokerEpoch) => new,
+                Some(ErrorCode::None | ErrorCode::StaleControllerEpoch) => {
+                    line.known = None;
+                    return Err(format!(
+                        "another broker responds at {address} ({}). Check DNS, and this broker's advertised.listeners",
+                        new.resolved()
+                    ));
+                }
+                _ => {
+                    line.close();
+                    return Ok(response);
+                }
+            }
+        }
     };
+    let response = call(&mut connection, request)?;
+    if response.error_code == 0 {
+        (line.known, line.open) =
+            (Some((request.broker_epoch, connection.resolved())), Some(connection));
+    } else {
+        // A broker that has registered later passes the probe, and refuses everything. The name may lead to the right one by now.
+        line.known = None;
+        line.close();
+    }
+    Ok(response)
+}
+
+fn call(connection: &mut Connection, request: &BrokerRequest) -> Result<BrokerResponse, String> {
+    let frame = request.encode().map_err(|why| format!("it cannot be encoded: {why}"))?;
     // The client does not know these requests. It uses the key only in the text of a timeout.
-    let response = connection.exchange(ApiKey::Metadata, &frame).map_err(|why| match why {
+    let response = connection.exchange(ApiKey::Metadata, &frame);
+    let address = connection.address();
+    let response = response.map_err(|why| match why {
         ClientError::Timeout { timeout, .. } => {
             format!("{address} has not responded within {} s", timeout.as_secs())
         }
         other => other.to_string(),
     })?;
-    let response = request.decode_response(response);
-    let response =
-        response.map_err(|why| format!("the response of {address} is invalid: {why}"))?;
-    *known = (response.error_code == 0).then(|| (request.broker_epoch, connection.resolved()));
-    *open = Some(connection);
-    Ok(response)
+    request
+        .decode_response(response)
+        .map_err(|why| format!("the response of {address} is invalid: {why}"))
 }
 
 #[cfg(test)]
-#[test]
-fn broker_that_comes_and_goes_holds_few_threads() {
-    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let (results, mut inbox) = tokio::sync::mpsc::unbounded_channel();
-    let mut connections = BrokerConnections::new(NodeId(1), Arc::default(), results);
-    let request = Box::new(BrokerRequest {
-        new_replicas: Default::default(),
-        controller: NodeId(1),
-        controller_epoch: 1,
-        broker_epoch: 1,
-        listener: "PLAINTEXT".into(),
-        image: quorate_metadata::Image::empty(),
-        instruction: quorate_zk_migration::Instruction::CreateLogs(Vec::new()),
-    });
-    for call in 0..20 {
-        let address = silent.local_addr().unwrap().to_string();
-        connections.send(call, NodeId(7), address, request.clone());
-        connections.disconnect(NodeId(7));
-    }
-    let Ok(Event::Responded { result: Err(why), .. }) = inbox.try_recv() else {
-        panic!("each call has its own thread")
-    };
-    assert!(why.contains("earlier connections"), "{why}");
-}
-
-#[cfg(test)]
-#[test]
-fn known_address_counts_only_for_the_same_process() {
-    for (epoch, is_called) in [(5, true), (6, false)] {
-        let broker = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let options = Options { request_timeout: Duration::from_millis(100), ..Options::default() };
-        let known = Some((5, broker.local_addr().unwrap()));
-        assert!(connect(known, epoch, "broker.invalid:1", &options).is_err());
-        broker.set_nonblocking(true).unwrap();
-        assert_eq!(broker.accept().is_ok(), is_called);
-    }
-}
+mod tests;
