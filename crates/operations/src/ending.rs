@@ -72,7 +72,7 @@ pub(crate) fn finish(
 ) {
     remove_throttles(view, decision);
     decision.owner.next.retain(|it| view.refusal(it).is_none() && !view.refused.is_done_unseen(it));
-    if decision.owner.next.is_empty() {
+    if decision.owner.next.iter().all(|it| view.refused.is_contested(it)) {
         operation.phase = phase;
         operation.activity = Phase::Idle;
         operation.finished_ms = view.wall_ms;

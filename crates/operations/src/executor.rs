@@ -411,6 +411,7 @@ impl Executor {
             Stage::Observe => self.decide(&cluster, cx),
             Stage::LookAgain(before) => {
                 let Checked { send, owner } = last_look(&self.owner, &before, &cluster);
+                self.refused.count_overtaken(&self.owner.next, &send);
                 self.owner = owner;
                 self.send(send, cx);
             }
@@ -577,16 +578,14 @@ impl Executor {
         // The moves follow at once when their throttles are set.
         let is_prepared = requests.iter().all(|it| matches!(it, KafkaRequest::SetConfig(..)))
             && responses.iter().all(|it| *it == KafkaResponse::Accepted)
-            && !self.refused.has_lagging_broker();
+            && !self.refused.needs_pause(&requests);
         let results = requests.into_iter().zip(responses);
         let refused: Vec<&str> =
             results.filter_map(|(it, response)| self.refused.count(it, response)).collect();
         if let Some(why) = refused.first() {
             let count = refused.len();
-            cx.log(
-                Level::Warning,
-                format!("Kafka has refused {count} requests. The first one: {why}"),
-            );
+            let text = format!("Kafka has refused {count} requests. The first one: {why}");
+            cx.log(Level::Warning, text);
         }
         if is_missing && !mutated!(cx.settings, IgnoresSendLimit) {
             self.not_before = now + cx.settings.send_limit;

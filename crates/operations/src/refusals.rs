@@ -4,7 +4,7 @@
 use crate::cluster::{ConfigKey, ObservedCluster};
 use crate::event::{Failure, KafkaResponse};
 use crate::record::KafkaRequest;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A request with this number of failed attempts is not repeated.
 const FAILURES_MAX: u8 = 60;
@@ -12,6 +12,8 @@ const FAILURES_MAX: u8 = 60;
 const REFUSAL: u8 = FAILURES_MAX / 3;
 /// An entry that its broker does not show is set this many times without a pause.
 const QUICK_REPEATS_MAX: u8 = 10;
+/// After this many changes of a topic's list of throttled replicas, somebody else keeps changing it back.
+const LIST_CHANGES_MAX: u8 = 20;
 
 /// What became of the requests.
 #[derive(Clone, PartialEq, Hash, Debug, Default)]
@@ -22,6 +24,8 @@ pub(crate) struct Refusals {
     unshown: BTreeMap<ConfigKey, (u8, String)>,
     /// Entries that observations still show: how many times Kafka has accepted their removal.
     still_shown: BTreeMap<ConfigKey, u8>,
+    /// How many changes of each topic's lists Kafka has accepted, or somebody has overtaken.
+    list_changes: BTreeMap<ConfigKey, u8>,
 }
 
 impl Refusals {
@@ -34,6 +38,7 @@ impl Refusals {
         let (weight, why) = match response {
             KafkaResponse::Accepted => {
                 self.failed.remove(&request);
+                self.count_list_change(&request);
                 match request {
                     KafkaRequest::SetConfig(key, value) => {
                         self.still_shown.remove(&key);
@@ -70,9 +75,23 @@ impl Refusals {
         cluster.configs.extend(unshown.map(|(key, (_, value))| (key.clone(), value.clone())));
     }
 
-    /// Whether an entry was set again and again, and its broker still does not show it.
-    pub fn has_lagging_broker(&self) -> bool {
+    /// Counts the `planned` changes that are not `sent`, because somebody has changed their entries meanwhile.
+    pub fn count_overtaken(&mut self, planned: &[KafkaRequest], sent: &[KafkaRequest]) {
+        let sent = BTreeSet::from_iter(sent);
+        planned.iter().filter(|it| !sent.contains(it)).for_each(|it| self.count_list_change(it));
+    }
+
+    fn count_list_change(&mut self, request: &KafkaRequest) {
+        if let Some(key) = list_of(request) {
+            let count = self.list_changes.entry(key.clone()).or_default();
+            *count = count.saturating_add(1);
+        }
+    }
+
+    /// Whether an entry was set again and again: its broker still does not show it, or somebody changes it back.
+    pub fn needs_pause(&self, sent: &[KafkaRequest]) -> bool {
         self.unshown.values().any(|(count, _)| *count >= QUICK_REPEATS_MAX)
+            || sent.iter().any(|it| self.is_contested(it))
     }
 
     /// Whether Kafka has accepted this removal again and again, and a broker with old metadata still shows the entry.
@@ -81,12 +100,19 @@ impl Refusals {
         self.still_shown.get(key).is_some_and(|count| *count >= QUICK_REPEATS_MAX)
     }
 
+    /// Whether this request changes a topic's list that somebody keeps changing back. It is still sent, but nothing waits for it.
+    /// Otherwise the owner of one topic could hold up all operations.
+    pub fn is_contested(&self, request: &KafkaRequest) -> bool {
+        list_of(request).and_then(|key| self.list_changes.get(key)) >= Some(&LIST_CHANGES_MAX)
+    }
+
     /// For tests that compare states, that lose too few responses to reach the limit, and whose brokers never lag.
     #[cfg(feature = "mutants")]
     pub fn forget_small_counts(&mut self) {
         self.failed.retain(|_, (count, _)| *count >= REFUSAL);
         self.unshown.clear();
         self.still_shown.clear();
+        self.list_changes.clear();
     }
 
     /// Why the last attempt has failed. `None`: there was none, or it has succeeded.
@@ -99,4 +125,12 @@ impl Refusals {
         let (count, why) = self.failed.get(request)?;
         (*count >= FAILURES_MAX).then_some(why.as_str())
     }
+}
+
+/// The list of throttled replicas that a request changes.
+fn list_of(request: &KafkaRequest) -> Option<&ConfigKey> {
+    let (KafkaRequest::SetConfig(key, _) | KafkaRequest::RemoveConfig(key)) = request else {
+        return None;
+    };
+    matches!(key, ConfigKey::Topic(..)).then_some(key)
 }

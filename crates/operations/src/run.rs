@@ -150,8 +150,8 @@ fn run(
         if let Err(reason) = set_throttles(view, id, goals, decision) {
             return fail(operation, reason);
         }
-        if decision.owner.next.is_empty() {
-            decision.owner.next = moves_to_start(view, id, &open);
+        if decision.owner.next.iter().all(|it| view.refused.is_contested(it)) {
+            decision.owner.next.extend(moves_to_start(view, id, &open));
         }
         update_cordons(view, id, &mut decision.owner);
         if !decision.owner.next.is_empty() {

@@ -17,6 +17,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Kafka's limit for a value is 32,767 bytes.
 const LIST_BYTES_MAX: usize = 16_000;
+/// The owner's record has each list of another administrator up to three times. So those above `SHORT_LIST_BYTES` share this room.
+const LONG_LISTS_BYTES_MAX: usize = 256 * 1024;
+const SHORT_LIST_BYTES: usize = 1024;
+
+/// Whether the owner's record has room for these lists of other administrators.
+fn has_room<'a>(lists: impl Iterator<Item = &'a String>) -> bool {
+    lists.map(String::len).filter(|it| *it > SHORT_LIST_BYTES).sum::<usize>()
+        <= LONG_LISTS_BYTES_MAX
+}
 
 /// The entries that the owner must observe: its own, and those that the running operation wants. The cluster may have
 /// many more topics.
@@ -79,6 +88,18 @@ pub(crate) fn set_throttles(
         }
     }
     let owner = &mut decision.owner;
+    let added = changes.iter().filter_map(|(key, _, before)| Some((key, before.as_ref()?)));
+    let foreign =
+        BTreeMap::from_iter(owner.extended.iter().map(|(key, list)| (key, list)).chain(added));
+    if !has_room(foreign.values().copied())
+        && let Some((key, list)) = foreign.into_iter().max_by_key(|(_, list)| list.len())
+    {
+        return Err(format!(
+            "Other tools have left more throttled replicas than the balancer can remember and restore. The longest list is {key}, with \
+             {} bytes. Delete such lists with kafka-configs.sh, and request a new plan",
+            list.len()
+        ));
+    }
     for (key, value, before) in changes {
         owner.extended.retain(|(it, _)| *it != key);
         owner.extended.extend(before.map(|list| (key.clone(), list)));
@@ -106,7 +127,9 @@ pub(crate) fn follow_edited_lists(view: &View<'_>, owner: &mut Owner) {
         let own: BTreeSet<&str> =
             lists.iter().flat_map(|it| items(it)).filter(|it| !before.contains(it)).collect();
         let (ours, others): (Vec<&str>, Vec<&str>) = items(now).partition(|it| own.contains(it));
-        if ours.is_empty() {
+        // Without room, the list counts as a new one of that tool, and `set_throttles` fails.
+        let rest = owner.extended.iter().filter(|(it, _)| it != key).map(|(_, list)| list);
+        if ours.is_empty() || !has_room(rest.chain([&others.join(",")])) {
             continue;
         }
         owner.configs.retain(|(it, _)| it != key);

@@ -244,9 +244,11 @@ impl Observer {
         // A topic that was deleted has an error instead of values.
         let topics: Vec<_> =
             topics.into_iter().map(|(name, names)| resource(TOPIC, name, names)).collect();
-        if !topics.is_empty() {
+        // The two lists of a topic may have 64 KiB.
+        for topics in topics.chunks(250) {
             let timeout = OBSERVE_TIMEOUT * 3;
-            let (_, response) = self.links.call_any(&request(topics), i16::MAX, timeout)?;
+            let (_, response) =
+                self.links.call_any(&request(topics.to_vec()), i16::MAX, timeout)?;
             for result in response.results {
                 let topic = result.resource_name.to_string();
                 let own = own_values(result).into_iter();

@@ -29,6 +29,8 @@ use std::time::{Duration, Instant};
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// Keys and values in one batch, before compression. Kafka accepts 1 MB unless it is configured otherwise.
 const BATCH_BYTES: usize = 256 * 1024;
+/// `max.message.bytes` of the topic. The owner's record names each throttled topic.
+const RECORD_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// Three replicas are enough to lose any one broker.
 pub(crate) const REPLICAS_MAX: usize = 3;
 
@@ -86,6 +88,7 @@ fn create_with(brokers: &Brokers, name: &str, replicas: usize) -> Result<(), Cli
         replication_factor: i16::try_from(replicas).ok(),
         configs: vec![
             ("cleanup.policy".to_owned(), "compact".to_owned()),
+            ("max.message.bytes".to_owned(), RECORD_BYTES_MAX.to_string()),
             ("min.insync.replicas".to_owned(), min_in_sync_of(replicas).to_string()),
             ("unclean.leader.election.enable".to_owned(), "false".to_owned()),
         ],

@@ -46,6 +46,8 @@ pub struct Driver {
     pub refuses: Option<String>,
     /// This broker gets no new metadata, so it shows entries that were removed.
     pub stale: Option<NodeId>,
+    /// Entries that another client sets again before each observation.
+    pub forced: BTreeMap<ConfigKey, String>,
     pub has_exited: bool,
     /// Brokers that the last plan had to leave out.
     pub restrictions: Restrictions,
@@ -128,6 +130,7 @@ impl Driver {
             is_slow: false,
             refuses: None,
             stale: None,
+            forced: BTreeMap::new(),
             has_exited: false,
             restrictions: Restrictions::default(),
             observed_entries: 0,
@@ -210,6 +213,7 @@ impl Driver {
     }
 
     fn execute(&mut self, action: Action) -> Option<Event> {
+        self.cluster.configs.extend(self.forced.clone());
         Some(match action {
             Action::ReadTopic(waiter) => {
                 let is_connected = match waiter {

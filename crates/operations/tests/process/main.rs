@@ -9,6 +9,7 @@ mod pacing;
 mod rebuild;
 mod replacements;
 mod restrictions;
+mod tenants;
 mod waiting;
 
 use driver::{Coordinator, Driver, call, partition};
