@@ -33,13 +33,20 @@ impl fmt::Display for Failure {
 
 impl From<ConfigError> for Failure {
     fn from(error: ConfigError) -> Failure {
-        Failure::usage(error.to_string())
+        match error {
+            ConfigError::Properties(error) => error.into(),
+            ConfigError::Problems(_) => Failure::usage(error.to_string()),
+        }
     }
 }
 
 impl From<PropertiesError> for Failure {
     fn from(error: PropertiesError) -> Failure {
-        Failure::usage(error.to_string())
+        // A service manager does not try again after wrong usage.
+        match error.may_pass() {
+            true => Failure::failed(error.to_string()),
+            false => Failure::usage(error.to_string()),
+        }
     }
 }
 

@@ -29,6 +29,18 @@ fn name_with_both_addresses_listens_on_both() {
     run("serve listeners=C://both:9093; accepts 127.0.0.1; if has_ipv6; then accepts ::1; fi");
 }
 
+/// At a boot, IPv6 may be up before IPv4. The service manager then has to try again.
+#[test]
+fn name_whose_ipv4_address_is_not_up_does_not_start() {
+    let log = run(r#"
+        printf '::1 late\n203.0.113.9 late\n' >> hosts; configure listeners=C://late:9093
+        timeout 30 "$0" server file >&2 || echo "exit code $?" >&2"#);
+    assert!(
+        log.contains("cannot listen on C://late:9093") && log.contains("exit code 1\n"),
+        "{log}"
+    );
+}
+
 /// ACLs and firewalls name the addresses from which Kafka's controllers have called.
 #[test]
 fn name_with_both_addresses_is_called_over_ipv4() {
@@ -60,6 +72,14 @@ fn store_on_a_failing_disk_is_no_wrong_configuration() {
         configure listeners=C://ctl:9093 listener.security.protocol.map=C:SSL ssl.{key,trust}store.{type=PEM,location=/proc/self/mem}
         "$0" server file || echo "exit code $?" >&2"#);
     assert!(log.contains("/proc/self/mem") && log.contains("exit code 1"), "{log}");
+}
+
+#[test]
+fn settings_on_a_failing_disk_are_no_wrong_configuration() {
+    let log = run(r#"
+        mount -t proc proc /proc
+        for file in /proc/self/mem absent; do "$0" server $file || echo "$file: exit code $?" >&2; done"#);
+    assert!(log.contains("mem: exit code 1") && log.contains("absent: exit code 2"), "{log}");
 }
 
 /// After a power cut, the agent that writes the stores may start later than the controller.

@@ -48,7 +48,13 @@ fn choose(host: &str, address: IpAddr, name: Option<String>) -> String {
     match name.filter(|it| !it.starts_with("localhost")) {
         Some(name) => name,
         None if host.contains('.') || address.is_loopback() => host.to_owned(),
-        None => address.to_string(),
+        None => {
+            tracing::warn!(
+                "DNS gives no name for {address}, so this node advertises that address until its next start. If its certificate has \
+                 only a name, set advertised.listeners"
+            );
+            address.to_string()
+        }
     }
 }
 

@@ -104,14 +104,19 @@ async fn bind_once(
 ) -> io::Result<BoundListener> {
     let mut last = io::Error::new(io::ErrorKind::NotFound, "the host has no address");
     let all = addresses(listener, names).await?;
-    for address in &all {
+    // Brokers call only the first kind of a name's addresses. Controllers would call the other one too, and so hide its absence.
+    let may_be_first =
+        |it: &&SocketAddr| listener.host.is_empty() || it.is_ipv4() == all[0].is_ipv4();
+    for address in all.iter().filter(may_be_first) {
         match open(*address, sizes) {
             Ok(socket) => {
                 let address = socket.local_addr()?;
                 let second = all
                     .iter()
                     .filter(|it| it.is_ipv4() != address.is_ipv4() && !it.ip().is_unspecified())
-                    .find_map(|it| open(SocketAddr::new(it.ip(), address.port()), sizes).ok());
+                    .find_map(|it| {
+                        open_second(listener, SocketAddr::new(it.ip(), address.port()), sizes)
+                    });
                 return Ok(BoundListener { listener: listener.clone(), address, socket, second });
             }
             // Callers would reach the other program.
@@ -120,6 +125,19 @@ async fn bind_once(
         }
     }
     Err(last)
+}
+
+/// Many machines without IPv6 still list `::1` for `localhost`.
+fn open_second(listener: &Listener, at: SocketAddr, sizes: SocketSizes) -> Option<TcpListener> {
+    let opened = open(at, sizes);
+    if let Err(why) = &opened
+        && (!at.ip().is_loopback() || why.kind() == io::ErrorKind::AddrInUse)
+    {
+        tracing::warn!(
+            "listener {listener} does not listen on {at}: {why}. Brokers that prefer IPv6 cannot call this controller until its next start"
+        );
+    }
+    opened.ok()
 }
 
 /// All interfaces: an IPv6 socket that also accepts IPv4, or only IPv4 if the system has no IPv6.

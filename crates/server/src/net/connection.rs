@@ -263,7 +263,7 @@ impl Connection {
             place.belongs_to(Owner::Principal(name.clone()));
         }
         if !members.acts_for_cluster(principal, address) {
-            place.belongs_to(Owner::UserAt(address, name));
+            place.belongs_to_user(&name);
         }
     }
 

@@ -4,6 +4,7 @@ mod owners;
 
 pub use owners::Owner;
 use owners::Owners;
+use quorate_metadata::Str;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -38,6 +39,7 @@ struct Members {
 
 struct Member {
     from: IpAddr,
+    network: IpAddr,
     /// Its network, and its principal after it has logged in.
     owners: Vec<Owner>,
     presence: Arc<Presence>,
@@ -76,6 +78,14 @@ impl Place {
         if let Some(member) = by_id.get_mut(&self.id).filter(|it| !it.owners.contains(&owner)) {
             owners.add(&owner, self.id);
             member.owners.push(owner);
+        }
+    }
+
+    /// Counts the connection for an ordinary user, at its address and in its network. One machine can take any address of that.
+    pub fn belongs_to_user(&self, name: &Str) {
+        let places = self.crowd.lock().by_id.get(&self.id).map(|it| [it.from, it.network]);
+        for at in places.into_iter().flatten() {
+            self.belongs_to(Owner::UserAt(at, name.clone()));
         }
     }
 }
@@ -160,7 +170,9 @@ impl Crowd {
         let owner = Owner::Network(network);
         members.owners.add(&owner, id);
         let owners = vec![owner];
-        members.by_id.insert(id, Member { from, owners, presence: presence.clone(), task: None });
+        members
+            .by_id
+            .insert(id, Member { from, network, owners, presence: presence.clone(), task: None });
         // The task may end at once, and then needs this lock.
         drop(members);
         let task = start(Place { crowd: self.clone(), id, presence });
@@ -242,7 +254,7 @@ impl Crowd {
         members.close_of_largest(fair, |_| true, |it| spares_nodes && is_node(it))
     }
 
-    /// Closes a connection of the ordinary user who has most at this address. Behind a proxy or NAT, the new one may be that of a
+    /// Closes a connection of the ordinary user who has most at this address, or in this network. Behind a proxy or NAT, the new one may be that of a
     /// controller or an administrator.
     pub fn make_room_among_users(&self, address: IpAddr) -> bool {
         let is_there = |owner: &Owner| matches!(owner, Owner::UserAt(at, _) if *at == address);
@@ -277,7 +289,7 @@ mod tests {
         for (user, count) in [(None, 20), (Some("bob"), 8), (Some("eve"), 10)] {
             for _ in 0..count {
                 crowd.join(shared, shared, |place| {
-                    user.inspect(|it| place.belongs_to(Owner::UserAt(shared, (*it).into())));
+                    user.inspect(|it| place.belongs_to_user(&(*it).into()));
                     places.push(place);
                     tokio::spawn(std::future::pending::<()>()).abort_handle()
                 });
@@ -286,6 +298,21 @@ mod tests {
         let made = [other, shared, shared, shared].map(|it| crowd.make_room_among_users(it));
         assert_eq!(made, [false, true, true, false]);
         assert!(places[..28].iter().all(|it| crowd.lock().by_id.contains_key(&it.id)));
+    }
+
+    #[tokio::test]
+    async fn user_with_many_addresses_gives_way_in_its_network() {
+        let (crowd, mut places) = (Arc::new(Crowd::default()), Vec::new());
+        let address = |host| IpAddr::from([0xfd00, 0, 0, 0, 0, 0, 0, host]);
+        for host in 1..=10 {
+            crowd.join(address(host), address(0), |place| {
+                place.belongs_to_user(&"eve".into());
+                places.push(place);
+                tokio::spawn(std::future::pending::<()>()).abort_handle()
+            });
+        }
+        let made = [1, 0, 0, 0].map(|it| crowd.make_room_among_users(address(it)));
+        assert_eq!(made, [false, true, true, false]);
     }
 
     #[tokio::test(start_paused = true)]

@@ -235,7 +235,7 @@ impl ConnectionContext {
                 && self.crowd.make_room(is_stranger, Duration::ZERO, true))
                 || self.crowd.make_room(|it| !of_one || it == address, SILENT_MIN, false)
                 || (!of_one && self.crowd.make_room_for(network, |it| self.members.has(it)))
-                || self.crowd.make_room_among_users(address);
+                || self.crowd.make_room_among_users(if of_one { address } else { network });
             if !has_made_room {
                 return Err(limit);
             }

@@ -11,7 +11,7 @@ pub enum Owner {
     Network(IpAddr),
     /// An authenticated principal, at any address.
     Principal(Str),
-    /// A principal without the permission of the cluster's nodes, at one address.
+    /// A principal without the permission of the cluster's nodes, at one address or in one network.
     UserAt(IpAddr, Str),
 }
 
