@@ -4,6 +4,7 @@ use crate::args::{Parsed, bootstrap, command_config, timeout, words};
 use crate::command_config::client_options;
 use crate::failure::Failure;
 use crate::quorum::leader::timeout_of;
+use crate::quorum::several;
 use crate::shadow::arguments::Bootstrap;
 use clap::Command;
 use quorate_base::{NodeId, utc_text};
@@ -51,7 +52,14 @@ pub fn run(args: &Parsed) -> Result<(), Failure> {
     dirs.iter().try_for_each(|it| check_readable(it))?;
     let bootstrap = Bootstrap::from_args(args)?;
     let client = client_options(args, &bootstrap.addresses, LiveOptions::client())?;
-    let options = LiveOptions::anonymous(bootstrap.controllers(&client), client);
+    let controllers = bootstrap.controllers(&client);
+    // The wrong quorum may still run.
+    several::check_addresses(&controllers, &client)?;
+    let quorums = several::find(&controllers, &client);
+    if !quorums.is_empty() {
+        eprintln!("Comparing with this quorum:{}", several::list(&quorums));
+    }
+    let options = LiveOptions::anonymous(controllers, client);
     let mut live = LiveImage::new(LiveOptions { cluster_id: Some(cluster_id), ..options });
     live.catch_up(timeout_of(args, TIMEOUT_MS)?)?;
     let image = live.image();
@@ -153,6 +161,20 @@ fn report(folders: &Folders<'_>, broker: NodeId) -> bool {
             folder.display()
         )
     }));
+    problems.extend(folders.duplicates().iter().map(|all| {
+        format!(
+            "{} are folders of one partition. Compare them with kafka-dump-log.sh, keep the one with the records, and move the rest out \
+             of log.dirs",
+            Vec::from_iter(all.iter().map(|it| it.display().to_string())).join(" and ")
+        )
+    }));
+    problems.extend(folders.deleted_folders().iter().map(|folder| {
+        format!(
+            "it would delete {}, although the quorum has that replica. If its topic was deleted by mistake, change the ending -delete to \
+             -stray. If the replica was moved to another broker, move the folder out of log.dirs. Then check again",
+            folder.display()
+        )
+    }));
     let empty = Vec::from_iter(folders.empty_leaders().iter().map(|it| it.to_string()));
     if !empty.is_empty() {
         problems.push(format!(
@@ -165,6 +187,11 @@ fn report(folders: &Folders<'_>, broker: NodeId) -> bool {
     }
     for why in &problems {
         eprintln!("Do not start broker {broker}: {why}.");
+    }
+    for id in folders.absent_directories() {
+        eprintln!(
+            "Broker {broker} has also had the directory with the id {id}. If it still has that one, name it too."
+        );
     }
     let is_clean = commands.is_empty() && problems.is_empty();
     if is_clean {

@@ -291,7 +291,15 @@ fn check_broker_puts_strays_back_by_topic_id() {
     says(check(&own.cluster_id, 12), 1, "knows no broker 12");
     says(check(&topic.to_string(), 11), 1, "cluster");
 
-    folder("orders-0.5f3c-stray", topic);
+    let second = running::alone(&[]);
+    await_ready(&second);
+    check(&own.cluster_id, 11);
+    let both = format!("{},{}", running.address, second.address);
+    says(quorate(&["check-broker", "-b", &both, &dir.to_string_lossy()]), 2, "several quorums");
+
+    folder("orders-0.5f3c-delete", topic);
+    says(check(&own.cluster_id, 11), 1, "5f3c-delete, although the quorum has that replica");
+    fs::rename(dir.join("orders-0.5f3c-delete"), dir.join("orders-0.5f3c-stray")).unwrap();
     folder("orders-0.77aa-stray", Uuid::from_u128(901));
     let fill = |name: &str| {
         for kind in ["log", "index", "timeindex"] {
@@ -316,11 +324,27 @@ fn check_broker_puts_strays_back_by_topic_id() {
         "was not compared. If the broker has run with another quorum",
     );
 
+    let other = dir.with_file_name("second disk");
+    assert!(Command::new("cp").arg("-a").args([&dir, &other]).status().unwrap().success());
+    let meta = fs::read_to_string(dir.join("meta.properties")).unwrap();
+    let meta = meta.replace(&disk.to_string(), &Uuid::from_u128(902).to_string());
+    fs::write(other.join("meta.properties"), meta).unwrap();
+    let line =
+        ["check-broker", "-b", &running.address, &other.to_string_lossy(), &dir.to_string_lossy()];
+    says(quorate(&line), 1, "orders-0 are folders of one partition");
+    says(quorate(&line[..4]), 0, &format!("has also had the directory with the id {disk}"));
+
     // A partition that is added again has the same topic id.
     folder("orders-0.99bb-stray", topic);
     says(check(&own.cluster_id, 11), 0, "fit the quorum");
     fill("orders-0.99bb-stray");
     says(check(&own.cluster_id, 11), 1, "99bb-stray has records of the same partition");
+    // The operator removes the wrong one, as told. Its first offset stays in the file.
+    fs::remove_dir_all(dir.join("orders-0")).unwrap();
+    fs::write(&starts, "0\n1\norders 0 1500\n").unwrap();
+    let commands = check(&own.cluster_id, 11).out;
+    assert!(Command::new("sh").args(["-ec", &commands]).status().unwrap().success());
+    assert_eq!(fs::read_to_string(&starts).unwrap(), "0\n1\norders 0 0\n");
 
     fs::write(dir.join("orders-0/leader-epoch-checkpoint"), "0\n1\n63000000 0\n").unwrap();
     says(check(&own.cluster_id, 11), 1, "Raise the epochs first");

@@ -1,6 +1,6 @@
 //! Compares the folders in a stopped broker's log directories with the metadata of its quorum.
 
-use quorate_base::{NodeId, RECOVERY_EPOCH_GAP, Uuid};
+use quorate_base::{NodeId, Uuid};
 use quorate_controller::cluster_view::ClusterView;
 use quorate_metadata::Image;
 use quorate_ops::last_replicas::{is_known_directory, is_next_leader, replicas};
@@ -90,16 +90,16 @@ fn folders_in(dir: &Path) -> BTreeMap<String, Uuid> {
 fn strays_among(folders: &BTreeMap<String, Uuid>) -> BTreeMap<(Uuid, i32), Vec<String>> {
     let mut strays = BTreeMap::<_, Vec<_>>::new();
     for (name, topic) in folders {
-        if let Some(partition) = stray_partition(name) {
+        if let Some(partition) = partition_in(name, "-stray") {
             strays.entry((*topic, partition)).or_default().push(name.clone());
         }
     }
     strays
 }
 
-/// The partition's number in `NAME-PARTITION.ID-stray`. Kafka shortens a long NAME.
-fn stray_partition(folder: &str) -> Option<i32> {
-    let (replica, _) = folder.strip_suffix("-stray")?.rsplit_once('.')?;
+/// The partition's number in `NAME-PARTITION.ID` with this ending. Kafka shortens a long NAME.
+fn partition_in(folder: &str, ending: &str) -> Option<i32> {
+    let (replica, _) = folder.strip_suffix(ending)?.rsplit_once('.')?;
     replica.rsplit_once('-')?.1.parse().ok()
 }
 
@@ -140,7 +140,7 @@ pub struct Stray {
     pub folder: PathBuf,
     /// Indexes in that folder that must be deleted first. Kafka builds them again.
     pub padded_indexes: Vec<PathBuf>,
-    /// The file in which another topic of that name has left its first offset. Kafka would delete the records before it.
+    /// The file in which another log of that name has left its first offset. Kafka would delete the records before it.
     pub foreign_start_offset: Option<PathBuf>,
     /// The renames that put it back, in order, each with the old and the new path. None deletes anything.
     pub renames: Vec<(PathBuf, PathBuf)>,
@@ -181,26 +181,31 @@ impl<'a> Folders<'a> {
     /// Whether the broker has had this replica in that directory, and would create it again, empty.
     pub(super) fn lacks(&self, partition: &TopicPartition, directory: Uuid) -> bool {
         self.has_no_folder(partition)
-            && (self.is_gone(directory) || self.has_stray(partition, directory))
+            && (self.is_created_elsewhere(directory) || self.has_stray(partition, directory))
     }
 
-    /// False while a directory has failed, because Kafka creates no replica again then.
+    /// Whether no directory that works has it.
     fn has_no_folder(&self, partition: &TopicPartition) -> bool {
         let (name, topic) = (partition.to_string(), self.topic_id(partition));
-        self.listings
-            .iter()
-            .all(|it| it.as_ref().is_some_and(|it| it.folders.get(&name) != topic.as_ref()))
+        self.listings.iter().flatten().all(|it| it.folders.get(&name) != topic.as_ref())
     }
 
     fn topic_id(&self, partition: &TopicPartition) -> Option<Uuid> {
         self.image.topics.by_name(&partition.topic).map(|it| it.id)
     }
 
-    /// A broker with several disks reports the directory of a moved replica only at its next start. Until then, it may be any.
-    fn is_gone(&self, directory: Uuid) -> bool {
+    /// Whether this directory may be gone, and Kafka would create its replicas in another one.
+    ///
+    /// A broker with several disks reports the directory of a moved replica only at its next start. Until then, it may be any. While
+    /// a directory has failed, Kafka waits for the replicas of known directories, but creates the others.
+    fn is_created_elsewhere(&self, directory: Uuid) -> bool {
+        let has_failed_disk = self.listings.iter().any(Option::is_none);
         match is_known_directory(directory) {
-            true => self.listings.iter().flatten().all(|it| it.id != Some(directory)),
-            false => self.have_disks_changed,
+            true => {
+                !has_failed_disk
+                    && self.listings.iter().flatten().all(|it| it.id != Some(directory))
+            }
+            false => self.have_disks_changed || has_failed_disk,
         }
     }
 
@@ -243,9 +248,8 @@ impl<'a> Folders<'a> {
         let (file, key) =
             (home.dir.join(START_OFFSETS), format!("{} {} ", partition.topic, partition.partition));
         let has_line = |text: String| text.lines().any(|it| it.starts_with(&key));
-        let is_foreign = home.namesake(partition, topic).is_some()
-            && fs::read_to_string(&file).is_ok_and(has_line);
-        let foreign_start_offset = is_foreign.then_some(file);
+        // Kafka lists no stray there. The folder that has left the line may be gone by now.
+        let foreign_start_offset = fs::read_to_string(&file).is_ok_and(has_line).then_some(file);
         Some(Stray {
             partition: partition.clone(),
             folder,
@@ -286,6 +290,42 @@ impl<'a> Folders<'a> {
         found.collect()
     }
 
+    /// The folders of each partition that has one on several disks. Kafka may have created one of them, empty, while a disk was away.
+    pub fn duplicates(&self) -> Vec<Vec<PathBuf>> {
+        let homes = replicas(self.image, self.broker).map(|(partition, _)| {
+            let (name, topic) = (partition.to_string(), self.topic_id(&partition));
+            let homes =
+                self.listings.iter().flatten().filter(|it| it.folders.get(&name) == topic.as_ref());
+            Vec::from_iter(homes.map(|it| it.dir.join(&name)))
+        });
+        homes.filter(|it| it.len() > 1).collect()
+    }
+
+    /// The ids of the directories with which the broker has registered, and that are not among these.
+    pub fn absent_directories(&self) -> Vec<Uuid> {
+        let registered =
+            self.image.cluster.broker(self.broker).map_or(&[][..], |it| &it.directories);
+        let is_absent = |id: &Uuid| self.listings.iter().flatten().all(|it| it.id != Some(*id));
+        registered.iter().copied().filter(is_absent).collect()
+    }
+
+    /// Folders that Kafka is about to delete, of replicas that the quorum has and that have no other folder.
+    pub fn deleted_folders(&self) -> Vec<PathBuf> {
+        let is_needed = |name: &str, topic: Uuid| {
+            let partition = partition_in(name, "-delete")?;
+            let is_own = self.image.topics.partition(topic, partition)?.is_on(self.broker);
+            let topic = self.image.topics.by_id(topic)?.name.to_string();
+            Some(is_own && self.has_no_folder(&TopicPartition { topic, partition }))
+        };
+        let all = self
+            .listings
+            .iter()
+            .flatten()
+            .flat_map(|home| home.folders.iter().map(move |it| (home, it)));
+        let needed = all.filter(|(_, (name, topic))| is_needed(name, **topic) == Some(true));
+        needed.map(|(home, (name, _))| home.dir.join(name)).collect()
+    }
+
     /// Indexes that must be deleted, in folders that were renamed or copied by hand. Otherwise Kafka deletes their records as expired.
     pub fn padded_indexes(&self) -> impl Iterator<Item = PathBuf> {
         let folders = replicas(self.image, self.broker).filter_map(|(name, _)| self.folder(&name));
@@ -309,18 +349,17 @@ impl<'a> Folders<'a> {
         found.collect()
     }
 
-    /// What to do if the broker has followed a restored or recovered quorum that was given up since.
+    /// What to do if the broker has followed a quorum that was given up since, or the controllers run on old copies of their disks.
     ///
     /// Kafka's followers copy no batch with a later epoch than their leader's, and log nothing. Kafka forgets that epoch when it leads,
     /// and after that no recovery helps.
     pub fn later_epoch(&self) -> Option<String> {
         replicas(self.image, self.broker).find_map(|(name, it)| {
             let (last, current) = (last_epoch(&self.folder(&name)?.1)?, it.leader_epoch());
-            // The epochs of two restores differ only by the seconds between them.
-            (last > current && last >= RECOVERY_EPOCH_GAP).then(|| {
+            (last > current).then(|| {
                 format!(
                     "partition {name} has leader epoch {last} on this broker, but {current} in the quorum. The broker has run with a restored or \
-                     recovered quorum. If it started now, partitions that got records there could never be replicated again. Raise the epochs first: \
+                     recovered quorum, or the controllers' disks are old copies. If it started now, partitions that got records there could never be replicated again. Raise the epochs first: \
                      see \"Brokers have run with the wrong quorum\" in docs/guide/recover.md"
                 )
             })

@@ -8,7 +8,8 @@ use quorate_ops::last_replicas::{
 };
 use quorate_ops::names::shell_word;
 use quorate_ops::what_if::TopicPartition;
-use quorate_storage::META_PROPERTIES;
+use quorate_storage::LOCK;
+use rustix::fs::{Access, access};
 use serde_json::json;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -56,7 +57,7 @@ impl DiskCheck {
         let first = &mut self.wait.borrow_mut().first;
         first.resize(self.dirs.len(), None);
         for (dir, listing) in self.dirs.iter().zip(first) {
-            *listing = Listing::read(dir, listing.as_ref()).or(listing.take());
+            *listing = list(dir, listing.as_ref()).or(listing.take());
         }
     }
 
@@ -89,15 +90,13 @@ impl DiskCheck {
     pub fn prepare_start(&self, view: &ClusterView<'_>, is_settled: bool) -> Result<(), String> {
         self.watch();
         let wait = &mut *self.wait.borrow_mut();
-        let (first, now) = (
-            wait.first.clone(),
-            Vec::from_iter(self.dirs.iter().map(|it| Listing::read(it, None))),
-        );
+        let (first, now) =
+            (wait.first.clone(), Vec::from_iter(self.dirs.iter().map(|it| list(it, None))));
         if now[0].is_none() {
             // Kafka would exit, unless the directory is repaired just before it looks. Then it would lead without a check.
             return Err(format!(
-                "{} cannot be read. Check its disk, and that this user owns it",
-                self.dirs[0].join(META_PROPERTIES).display()
+                "{} cannot be read or written. Check its disk, and that this user owns it and its files",
+                self.dirs[0].display()
             ));
         }
         let [first, now] = [&first, &now].map(|it| Folders::new(view.image(), self.broker, it));
@@ -184,7 +183,7 @@ impl DiskCheck {
         }
         format!(
             "log.dirs lacks a disk with partitions that this broker could come to lead. The other replicas would then delete their records. \
-             Stop this node, put that disk back, and start it again. If the disk is lost for good, {next}{offer}. See \"A broker has a new \
+             Stop this node, repair that disk or put it back, and start it again. If the disk is lost for good, {next}{offer}. See \"A broker has a new \
              disk\" in docs/guide/combined.md"
         )
     }
@@ -231,6 +230,13 @@ impl DiskCheck {
     }
 }
 
+/// Like [`Listing::read`]. But Kafka also gives up a directory that it cannot lock, such as one that has become read-only.
+fn list(dir: &Path, earlier: Option<&Listing>) -> Option<Listing> {
+    let tried = [dir, &dir.join(LOCK)].map(|it| access(it, Access::WRITE_OK));
+    let mut errors = tried.into_iter().filter_map(Result::err);
+    errors.all(|it| it.kind() == io::ErrorKind::NotFound).then(|| Listing::read(dir, earlier))?
+}
+
 /// A file that is not there is no error.
 fn remove(file: &Path) -> Result<(), String> {
     match fs::remove_file(file) {
@@ -244,7 +250,7 @@ fn remove(file: &Path) -> Result<(), String> {
 fn advise_consent(partition: &TopicPartition, home: &Path) -> String {
     format!(
         "log.dirs lacks a disk with the only replica of partitions such as {partition}. The broker would create them again, without records. \
-         Stop this node, put that disk back, and start it again. If the disk is lost for good: touch {}",
+         Stop this node, repair that disk or put it back, and start it again. If the disk is lost for good: touch {}",
         home.join(ACCEPT_LOSS).display()
     )
 }

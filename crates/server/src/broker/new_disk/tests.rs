@@ -6,6 +6,7 @@ use quorate_metadata::Image;
 use quorate_protocol::records::{
     ConfigRecord, PartitionChangeRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord,
 };
+use quorate_storage::META_PROPERTIES;
 use quorate_storage::{EPOCH_CHECKPOINT, PARTITION_METADATA};
 
 const TOPIC: Uuid = Uuid::from_u128(200);
@@ -32,6 +33,7 @@ impl Node {
                 replicas: vec![1, 2],
                 isr: vec![1],
                 leader: -1,
+                leader_epoch: 0,
                 directories: vec![disk, Uuid::DIR_UNASSIGNED],
                 ..Default::default()
             };
@@ -69,7 +71,7 @@ impl Node {
     }
 
     fn note_epoch(&self, folder: &str, epoch: i32) {
-        fs::write(self.path(folder).join(EPOCH_CHECKPOINT), format!("0\n2\n0 0\n{epoch} 100\n"))
+        fs::write(self.path(folder).join(EPOCH_CHECKPOINT), format!("0\n1\n{epoch} 100\n"))
             .unwrap();
     }
 
@@ -332,7 +334,7 @@ fn leader_epoch_of_a_mistaken_restore_holds_the_broker() {
         node.note_epoch("a-2", epoch);
         node.start().is_err_and(|it| it.contains("Raise the epochs"))
     };
-    assert_eq!([3, 63_000_000].map(is_held), [false, true]);
+    assert_eq!([0, 3, 63_000_000].map(is_held), [false, true, true]);
 }
 
 #[test]
@@ -440,4 +442,21 @@ fn any_replica_may_lead_empty_after_an_unclean_election() {
     };
     node.image.apply(&unclean.into()).unwrap();
     assert_eq!(count(&node.image), 2);
+}
+
+/// No permission stops root, but a link to itself does.
+#[test]
+fn moved_replica_may_be_on_the_failed_disk() {
+    for broken in [META_PROPERTIES, LOCK] {
+        for (directory, starts) in [(Uuid::from_u128(202), true), (Uuid::DIR_UNASSIGNED, false)] {
+            let mut node = Node::new();
+            node.add_partition(directory, 0);
+            for folder in ["second", "second/a-3"] {
+                node.rescue(folder);
+            }
+            std::os::unix::fs::symlink(broken, node.path("second").join(broken)).unwrap();
+            node.check.dirs.push(node.path("second"));
+            assert_eq!(node.start().is_ok(), starts, "{broken}, {directory}");
+        }
+    }
 }
