@@ -180,7 +180,7 @@ impl Connection {
     }
 
     /// Changes how long the next requests wait for their responses.
-    pub(crate) fn set_request_timeout(&mut self, timeout: Duration) {
+    pub fn set_request_timeout(&mut self, timeout: Duration) {
         self.session.set_request_timeout(timeout);
     }
 
@@ -329,6 +329,18 @@ impl Connection {
         assert!(self.session.pending() == 0, "requests wait for their responses");
         self.session.send_raw(api, request, Instant::now());
         self.flush()?;
+        self.next_frame()
+    }
+
+    /// Waits once more for the response of an [`Connection::exchange`] that has timed out. From now on, the system also notices if
+    /// the other machine or a firewall has forgotten the connection.
+    pub fn await_overdue(&mut self) -> Result<Bytes, ClientError> {
+        self.stream.keep_alive().map_err(|source| self.io(source))?;
+        self.session.expect_response(Instant::now());
+        self.next_frame()
+    }
+
+    fn next_frame(&mut self) -> Result<Bytes, ClientError> {
         loop {
             match self.session.take_frame() {
                 Some(frame) => return Ok(frame),

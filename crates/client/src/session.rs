@@ -256,7 +256,8 @@ impl Session {
         }
     }
 
-    fn expect_response(&mut self, now: Instant) {
+    /// The next response is due one timeout from `now`.
+    pub(crate) fn expect_response(&mut self, now: Instant) {
         self.response_due = now.checked_add(self.patience());
     }
 

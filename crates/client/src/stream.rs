@@ -75,6 +75,13 @@ impl Stream {
         socket2::SockRef::from(self.socket()).set_linger(discards.then_some(Duration::ZERO))
     }
 
+    /// Lets the system probe the connection while it is silent.
+    pub(crate) fn keep_alive(&self) -> io::Result<()> {
+        let pause = Duration::from_secs(5);
+        let probes = socket2::TcpKeepalive::new().with_time(pause).with_interval(pause);
+        socket2::SockRef::from(self.socket()).set_tcp_keepalive(&probes)
+    }
+
     /// Sets the timeout for each write from now on.
     pub fn set_write_timeout(&self, timeout: Duration) -> io::Result<()> {
         self.socket().set_write_timeout(Some(timeout))

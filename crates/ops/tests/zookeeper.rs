@@ -1,13 +1,15 @@
 //! The rules of the migration from ZooKeeper that need brokers' settings or a quorum's metadata. Those about znodes have their
 //! tests in `crates/interop/tests/migrate_zk_check.rs`, with a real ZooKeeper.
 
-use crate::zookeeper_world::{BEFORE_COPY, COPIED, DUAL_WRITE, FINISHED, FLAG, NEVER, World};
+use crate::zookeeper_world::{
+    BEFORE_COPY, COPIED, DUAL_WRITE, FINISHED, FLAG, NEVER, World, setting,
+};
 use quorate_base::{NodeId, Uuid};
 use quorate_config::Properties;
 use quorate_ops::health::TimedReport;
 use quorate_ops::report::NodeReport;
 use quorate_ops::zookeeper::{BrokerSettings, ControlFault, Phase, Verdict};
-use quorate_ops::{Program, Severity};
+use quorate_ops::{Program, Setting, Severity};
 use quorate_protocol::MetadataRecord;
 use quorate_protocol::records::{AccessControlEntryRecord, ConfigRecord};
 use quorate_zookeeper::{BrokerNode, ControllerNode, MigrationNode, MigrationProgress, TopicNode};
@@ -449,4 +451,25 @@ fn topic_with_the_name_of_the_metadata_log_is_refused() {
     world.zookeeper.topics.insert("__cluster_metadata".into(), topic);
     let found = world.check(Severity::Refusal).0;
     assert!(found.iter().any(|it| it.starts_with("REFUSED topic __cluster_metadata")), "{found:?}");
+}
+
+#[test]
+fn dynamic_settings_are_also_taken_from_the_broker() {
+    let mut world = World::new();
+    let show = |world: &mut World, name: &str, in_file: &str, dynamic: &str| {
+        let setting = Setting { value: Some(dynamic.into()), ..setting(in_file, None) };
+        world.brokers.get_mut(&NodeId(1)).unwrap().as_mut().unwrap().insert(name.into(), setting);
+    };
+    let says =
+        |world: &World, severity, text| world.check(severity).0.iter().any(|it| it.contains(text));
+    show(&mut world, "log.retention.ms", "5", "5");
+    show(&mut world, "num.io.threads", "8", "4");
+    assert!(!says(&world, Severity::Warning, "dynamic"));
+    show(&mut world, "log.retention.ms", "5", "-1");
+    show(&mut world, "num.replica.fetchers", "1", "4");
+    assert!(says(&world, Severity::Warning, "log.retention.ms=-1"));
+    assert!(says(&world, Severity::Refusal, "num.replica.fetchers=4"));
+    let default = [("num.io.threads".into(), "16".into())];
+    world.zookeeper.broker_configs.insert("<default>".into(), default.into());
+    assert!(says(&world, Severity::Refusal, "num.io.threads=4"));
 }

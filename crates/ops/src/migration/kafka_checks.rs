@@ -157,6 +157,13 @@ pub(super) fn check(
         );
         findings.add(Refusal, subject, text);
     }
+    if !get(table::OLD_TOKEN_KEY).is_empty() && get("delegation.token.secret.key").is_empty() {
+        let text = format!(
+            "Kafka 4 ignores {}, and would turn delegation tokens off. Rename it to delegation.token.secret.key",
+            table::OLD_TOKEN_KEY
+        );
+        findings.add(Refusal, subject, text);
+    }
     let early = properties.get("early.start.listeners");
     if !get(AUTHORIZER).is_empty()
         && early.is_some_and(|it| !parts(&it.value).any(|it| it.eq_ignore_ascii_case(listener)))
@@ -265,6 +272,15 @@ mod tests {
         let found = checked(&format!("{SASL}{scram}"));
         assert!(found.refuses() && found.text().contains("KAFKA-15513"), "{found:?}");
         assert_eq!(checked(scram).0, []);
+    }
+
+    #[test]
+    fn old_name_of_the_key_for_tokens_is_refused() {
+        let old = "delegation.token.master.key=k";
+        assert!(
+            checked(old).refuses()
+                && !checked(&format!("{old}\ndelegation.token.secret.key=k")).refuses()
+        );
     }
 
     #[test]

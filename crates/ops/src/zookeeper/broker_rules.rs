@@ -13,6 +13,9 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) const PROTOCOL_VERSION: &str = "inter.broker.protocol.version";
 const SECRET: &str = "password.encoder.secret";
 const QUOTA_CALLBACK: &str = "client.quota.callback.class";
+/// The dynamic settings of brokers that decide which records they keep.
+const DELETES_RECORDS: [&str; 3] =
+    ["log.retention.ms", "log.retention.bytes", "log.cleanup.policy"];
 /// The part of an encrypted value that names its cipher.
 const ENCRYPTED: &str = "cipherAlgorithm:";
 /// Java classes that also run in KRaft mode, or are replaced by Kafka's own.
@@ -220,40 +223,74 @@ pub(super) fn log_directories(it: &Observation<'_>, findings: &mut Findings) {
 /// If it refuses one, it ignores all the others too.
 pub(super) fn dynamic_settings_that_kraft_refuses(it: &Observation<'_>, findings: &mut Findings) {
     for (id, settings) in it.settings() {
-        let own = id.to_string();
-        let dynamic =
-            [DEFAULT, &own].into_iter().filter_map(|of| it.zookeeper.broker_configs.get(of));
-        let refused =
-            dynamic.flatten().filter(|(name, new)| is_refused_change(settings, name, new));
-        let refused = Vec::from_iter(refused.map(|(name, new)| format!("{name}={new}")));
+        let stored = |of: &str| {
+            let all = it.zookeeper.broker_configs.get(of).into_iter().flatten();
+            BTreeMap::from_iter(all.map(|(name, value)| (name.as_str(), value.as_str())))
+        };
+        // This command may not be allowed to read them in ZooKeeper. The broker shows only those that count.
+        let shown =
+            settings.iter().filter_map(|(name, it)| Some((name.as_str(), it.value.as_deref()?)));
+        let shown = shown.filter(|(name, value)| at_start(settings, name) != Some(value));
+        let (defaults, own) = (stored(DEFAULT), stored(&id.to_string()));
+        let dynamic = BTreeSet::from_iter(shown.chain(defaults.clone()).chain(own.clone()));
+        let those = |matches: &dyn Fn(&str, &str) -> bool| {
+            let found = dynamic.iter().filter(|(name, new)| matches(name, new));
+            Vec::from_iter(found.map(|(name, new)| format!("{name}={new}")))
+        };
+        // It may apply the default first.
+        let refused = those(&|name, new| {
+            is_refused_change(settings, name, new)
+                || defaults.get(name).is_some_and(|it| is_leap(name, it, new))
+        });
+        let subject = format!("broker {id}");
         if !refused.is_empty() {
             let text = format!(
-                "in KRaft mode, it would refuse the dynamic setting(s) {}, because its file has other values. It would then ignore its \
-                 other dynamic settings too, and could delete records by the retention in its file. Write these values into its file, \
-                 and restart it in its present mode. Or delete the dynamic ones",
+                "in KRaft mode, it would refuse the dynamic setting(s) {}, because its file or the dynamic defaults have other values. \
+                 It would then ignore its other dynamic settings too, and could delete records by the retention in its file. Write these \
+                 values into its file, and restart it in its present mode. Or delete the dynamic ones",
                 listed(&refused)
             );
-            findings.add(Refusal, &format!("broker {id}"), text);
+            findings.add(Refusal, &subject, text);
+        }
+        let at_risk = those(&|name, new| {
+            DELETES_RECORDS.contains(&name) && at_start(settings, name) != Some(new)
+        });
+        if !at_risk.is_empty() {
+            let text = format!(
+                "its file lacks the dynamic setting(s) {}. In KRaft mode, it ignores them if it refuses another one, such as a key store \
+                 with another subject than in its file. Write them into the file first, so that it deletes no records then",
+                listed(&at_risk)
+            );
+            findings.add(Warning, &subject, text);
         }
     }
 }
 
+/// The value that a broker has without its dynamic settings.
+fn at_start<'a>(settings: &'a BrokerSettings, name: &str) -> Option<&'a str> {
+    let setting = settings.get(name)?;
+    setting.file_value.as_deref().or(setting.default.as_deref())
+}
+
 fn is_refused_change(settings: &BrokerSettings, name: &str, new: &str) -> bool {
-    let at_start = |name: &str| {
-        let setting = settings.get(name)?;
-        setting.file_value.as_deref().or(setting.default.as_deref())
-    };
+    let old = at_start(settings, name);
     let is_advertised = name == "advertised.listeners"
         || name == "listeners" && value(settings, "advertised.listeners").is_empty();
     if is_advertised {
-        let old = at_start(name).or_else(|| at_start("listeners")).unwrap_or_default();
+        let old = old.or_else(|| at_start(settings, "listeners")).unwrap_or_default();
         return BTreeSet::from_iter(parts(old)) != BTreeSet::from_iter(parts(new));
     }
-    let old = at_start(name).or_else(|| at_start(table::find_prefixed(name)?.name));
-    let number = |text: &str| text.trim().parse::<i32>().ok().map(i64::from);
-    let counts = old.and_then(number).zip(number(new));
+    let old = old.or_else(|| at_start(settings, table::find_prefixed(name)?.name));
+    old.is_some_and(|old| is_leap(name, old, new))
+}
+
+/// Whether a number of threads changes to less than half, or to more than twice.
+fn is_leap(name: &str, old: &str, new: &str) -> bool {
+    let number = |text: &str| text.trim().parse::<i32>().ok().filter(|it| *it > 0).map(i64::from);
     table::is_thread_count(name)
-        && counts.is_some_and(|(old, new)| !(old / 2..=old * 2).contains(&new))
+        && number(old)
+            .zip(number(new))
+            .is_some_and(|(old, new)| !(old / 2..=old * 2).contains(&new))
 }
 
 pub(super) fn java_classes_and_old_formats(it: &Observation<'_>, findings: &mut Findings) {

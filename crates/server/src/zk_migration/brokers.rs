@@ -104,6 +104,25 @@ impl Line {
         true
     }
 
+    /// The open connection, once it has the response to its last request. A broker keeps working on a request that has timed out,
+    /// for example while ZooKeeper hangs. Each further one would block another of its threads, and they would end in any order.
+    fn take_idle(&mut self) -> Result<Option<Connection>, String> {
+        let Some(overdue) = self.open.as_mut().filter(|it| it.in_flight() > 0) else {
+            return Ok(self.open.take());
+        };
+        match overdue.await_overdue() {
+            Ok(_) => Ok(self.open.take()),
+            // The system reports a lost connection as a timeout too, but only once.
+            Err(ClientError::Timeout { address, .. }) => Err(format!(
+                "{address} has still not responded to an earlier request. It may wait for ZooKeeper. If that works, restart this broker"
+            )),
+            Err(why) => {
+                self.close();
+                Err(why.to_string())
+            }
+        }
+    }
+
     fn close(&mut self) {
         self.open = None;
         self.set_interrupter(None);
@@ -121,7 +140,7 @@ fn serve(
         match inbox.recv_timeout(IDLE_MAX) {
             Ok((call, address, request)) => {
                 let result = exchange(&mut line, &address, options, &request);
-                if result.is_err() {
+                if result.is_err() && line.open.is_none() {
                     line.close();
                 }
                 let _ = results.send(Event::Responded { call, broker, result });
@@ -155,7 +174,7 @@ fn exchange(
     options: &Options,
     request: &BrokerRequest,
 ) -> Result<BrokerResponse, String> {
-    let mut connection = match line.open.take().filter(|it| it.address() == address) {
+    let mut connection = match line.take_idle()?.filter(|it| it.address() == address) {
         Some(connection) => connection,
         None => {
             let mut new = connect(line.known, request.broker_epoch, address, options)
@@ -180,32 +199,53 @@ fn exchange(
             }
         }
     };
-    let response = call(&mut connection, request)?;
-    if response.error_code == 0 {
-        (line.known, line.open) =
-            (Some((request.broker_epoch, connection.resolved())), Some(connection));
-    } else {
+    let result = call(&mut connection, request);
+    match &result {
         // A broker that has registered later passes the probe, and refuses everything. The name may lead to the right one by now.
-        line.known = None;
-        line.close();
+        Ok(response) if response.error_code == ErrorCode::StaleBrokerEpoch.code() => {
+            line.known = None;
+            line.close();
+        }
+        Ok(_) => {
+            (line.known, line.open) =
+                (Some((request.broker_epoch, connection.resolved())), Some(connection))
+        }
+        Err(CallError::Overdue(_)) => line.open = Some(connection),
+        Err(CallError::Failed(_)) => {}
     }
-    Ok(response)
+    Ok(result?)
 }
 
-fn call(connection: &mut Connection, request: &BrokerRequest) -> Result<BrokerResponse, String> {
-    let frame = request.encode().map_err(|why| format!("it cannot be encoded: {why}"))?;
+/// Why a request has no response.
+enum CallError {
+    /// It may still come.
+    Overdue(String),
+    Failed(String),
+}
+
+impl From<CallError> for String {
+    fn from((CallError::Overdue(why) | CallError::Failed(why)): CallError) -> String {
+        why
+    }
+}
+
+fn call(connection: &mut Connection, request: &BrokerRequest) -> Result<BrokerResponse, CallError> {
+    let frame = request
+        .encode()
+        .map_err(|why| CallError::Failed(format!("it cannot be encoded: {why}")))?;
     // The client does not know these requests. It uses the key only in the text of a timeout.
     let response = connection.exchange(ApiKey::Metadata, &frame);
     let address = connection.address();
     let response = response.map_err(|why| match why {
-        ClientError::Timeout { timeout, .. } => {
-            format!("{address} has not responded within {} s", timeout.as_secs())
-        }
-        other => other.to_string(),
+        ClientError::Timeout { timeout, .. } => CallError::Overdue(format!(
+            "{address} has not responded within {} s",
+            timeout.as_secs()
+        )),
+        other => CallError::Failed(other.to_string()),
     })?;
     request
         .decode_response(response)
-        .map_err(|why| format!("the response of {address} is invalid: {why}"))
+        .map_err(|why| CallError::Failed(format!("the response of {address} is invalid: {why}")))
 }
 
 #[cfg(test)]

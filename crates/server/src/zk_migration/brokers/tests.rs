@@ -59,12 +59,17 @@ fn call_broker() -> (BrokerConnections, TcpStream, Vec<u8>) {
     let mut connections =
         BrokerConnections::new(NodeId(1), Arc::default(), tokio::sync::mpsc::unbounded_channel().0);
     connections.send(0, NodeId(7), listener.local_addr().unwrap().to_string(), request());
+    let (broker, versions) = accept(&listener);
+    (connections, broker, versions)
+}
+
+fn accept(listener: &TcpListener) -> (TcpStream, Vec<u8>) {
     let (mut broker, _) = listener.accept().unwrap();
     broker.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
     let first = RequestFrame::decode(read_frame(&mut broker).unwrap().into()).unwrap();
     let response = ApiVersionsResponse::default().into();
     let frame = encode_response(&response, first.version, first.correlation_id).unwrap();
-    (connections, broker, [&(frame.len() as u32).to_be_bytes(), &frame[..]].concat())
+    (broker, [&(frame.len() as u32).to_be_bytes(), &frame[..]].concat())
 }
 
 #[test]
@@ -101,4 +106,36 @@ fn broker_with_an_earlier_epoch_gets_no_instruction() {
         let next = read_frame(&mut broker).ok();
         assert_eq!(next, is_right.then(|| request().encode().unwrap().to_vec()), "{error:?}");
     }
+}
+
+#[test]
+fn request_that_has_timed_out_is_awaited_before_the_next() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (address, options) = (listener.local_addr().unwrap().to_string(), Options::default());
+    let greeter = std::thread::spawn(move || {
+        let (mut broker, versions) = accept(&listener);
+        broker.write_all(&versions).unwrap();
+        broker
+    });
+    let mut connection = Connection::connect(&address, options.clone()).unwrap();
+    connection.set_request_timeout(Duration::from_millis(10));
+    let (mut broker, switch) = (greeter.join().unwrap(), Arc::default());
+    let mut line = Line { open: Some(connection), known: None, switch: Arc::downgrade(&switch) };
+    for why in ["has not responded within", "has still not responded"] {
+        let error = exchange(&mut line, &address, &options, &request()).unwrap_err();
+        assert!(error.contains(why), "{error}");
+    }
+
+    let responder = std::thread::spawn(move || {
+        for _ in 0..2 {
+            read_frame(&mut broker).unwrap();
+            // A response to LeaderAndIsr without errors.
+            broker.write_all(&[0, 0, 0, 9, 0, 0, 0, 0, 0, 0, 0, 1, 0]).unwrap();
+        }
+        broker
+    });
+    line.open.as_mut().unwrap().set_request_timeout(Duration::from_secs(30));
+    assert_eq!(exchange(&mut line, &address, &options, &request()), Ok(BrokerResponse::default()));
+    line.close();
+    assert!(read_frame(&mut responder.join().unwrap()).is_err(), "it has sent a third request");
 }
