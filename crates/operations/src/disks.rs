@@ -63,7 +63,7 @@ pub(crate) fn between_directories(
         fail(operation, reason);
         return true;
     }
-    if !decision.owner.next.is_empty() {
+    if decision.owner.next.iter().any(|it| view.refused.delays_moves(it)) {
         return true;
     }
     for (broker, request) in waiting {

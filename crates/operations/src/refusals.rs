@@ -14,6 +14,8 @@ const REFUSAL: u8 = FAILURES_MAX / 3;
 const QUICK_REPEATS_MAX: u8 = 10;
 /// After this many changes of a topic's list of throttled replicas, somebody else keeps changing it back.
 const LIST_CHANGES_MAX: u8 = 20;
+/// Moves wait for fewer changes, because a user with many topics can take turns with them.
+const LIST_CHANGES_BEFORE_MOVES: u8 = 3;
 
 /// What became of the requests.
 #[derive(Clone, PartialEq, Hash, Debug, Default)]
@@ -100,10 +102,16 @@ impl Refusals {
         self.still_shown.get(key).is_some_and(|count| *count >= QUICK_REPEATS_MAX)
     }
 
-    /// Whether this request changes a topic's list that somebody keeps changing back. It is still sent, but nothing waits for it.
+    /// Whether this request changes a topic's list that somebody keeps changing back. It is still sent, but the task may end.
     /// Otherwise the owner of one topic could hold up all operations.
     pub fn is_contested(&self, request: &KafkaRequest) -> bool {
         list_of(request).and_then(|key| self.list_changes.get(key)) >= Some(&LIST_CHANGES_MAX)
+    }
+
+    /// Whether moves must wait for this request, which sets a throttle.
+    pub fn delays_moves(&self, request: &KafkaRequest) -> bool {
+        list_of(request).and_then(|key| self.list_changes.get(key))
+            < Some(&LIST_CHANGES_BEFORE_MOVES)
     }
 
     /// For tests that compare states, that lose too few responses to reach the limit, and whose brokers never lag.

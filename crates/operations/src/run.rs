@@ -150,7 +150,7 @@ fn run(
         if let Err(reason) = set_throttles(view, id, goals, decision) {
             return fail(operation, reason);
         }
-        if decision.owner.next.iter().all(|it| view.refused.is_contested(it)) {
+        if !decision.owner.next.iter().any(|it| view.refused.delays_moves(it)) {
             decision.owner.next.extend(moves_to_start(view, id, &open));
         }
         update_cordons(view, id, &mut decision.owner);
