@@ -10,9 +10,10 @@ use clap::Command;
 use quorate_base::{NodeId, utc_text};
 use quorate_client::{LiveImage, LiveOptions};
 use quorate_ops::names::shell_word;
-use quorate_server::broker::{Folders, Listing};
+use quorate_server::broker::{Folders, Listing, dynamic_thread_counts};
 use quorate_storage::{
-    FileDisk, LOCK, METADATA_DIR, MetaProperties, PARTITION_METADATA, lock_holder, real_path,
+    FileDisk, LOCK, META_PROPERTIES, METADATA_DIR, MetaProperties, PARTITION_METADATA, lock_holder,
+    real_path,
 };
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -49,7 +50,7 @@ pub fn run(args: &Parsed) -> Result<(), Failure> {
             )));
         }
     }
-    dirs.iter().try_for_each(|it| check_readable(it))?;
+    dirs.iter().try_for_each(|it| check_usable(it))?;
     let bootstrap = Bootstrap::from_args(args)?;
     let client = client_options(args, &bootstrap.addresses, LiveOptions::client())?;
     let controllers = bootstrap.controllers(&client);
@@ -76,6 +77,14 @@ pub fn run(args: &Parsed) -> Result<(), Failure> {
             copy.display()
         );
     }
+    let counts = dynamic_thread_counts(image, broker);
+    if !counts.is_empty() {
+        eprintln!(
+            "WARNING: write these dynamic settings into the broker's file before it starts: {}. Otherwise it may refuse them, ignore its other \
+             dynamic settings too, and delete records by the retention in its file.",
+            counts.join(", ")
+        );
+    }
     if is_clean { Ok(()) } else { Err(Failure::failed("")) }
 }
 
@@ -96,14 +105,23 @@ fn owner(dir: &Path) -> Result<(String, NodeId), Failure> {
     Ok((meta.cluster_id, meta.node_id))
 }
 
-/// A folder that cannot be read would count as missing, and the advice for that gives up its records.
-fn check_readable(dir: &Path) -> Result<(), Failure> {
+/// Fails if Kafka cannot use the directory. A folder that cannot be read would count as missing, and the advice for
+/// that gives up its records.
+fn check_usable(dir: &Path) -> Result<(), Failure> {
     let unreadable = |path: &Path, why: io::Error| {
         Failure::failed(format!(
             "{} cannot be read: {why}. Check its disk, and run this command as the broker's user",
             path.display()
         ))
     };
+    // Nothing is written. A missing permission means little, because the broker may have another user.
+    let opened = fs::File::options().write(true).open(dir.join(META_PROPERTIES));
+    if opened.is_err_and(|it| it.kind() == io::ErrorKind::ReadOnlyFilesystem) {
+        return Err(Failure::failed(format!(
+            "{} is on a read-only file system. Kafka would start without it, and could create its replicas again, empty. Repair it first",
+            dir.display()
+        )));
+    }
     for entry in fs::read_dir(dir).map_err(|why| unreadable(dir, why))? {
         let folder = entry.map_err(|why| unreadable(dir, why))?.path();
         let file = folder.join(PARTITION_METADATA);
@@ -168,7 +186,7 @@ fn report(folders: &Folders<'_>, broker: NodeId) -> bool {
             Vec::from_iter(all.iter().map(|it| it.display().to_string())).join(" and ")
         )
     }));
-    problems.extend(folders.deleted_folders().iter().map(|folder| {
+    problems.extend(folders.deleted_folders().map(|(_, folder)| {
         format!(
             "it would delete {}, although the quorum has that replica. If its topic was deleted by mistake, change the ending -delete to \
              -stray. If the replica was moved to another broker, move the folder out of log.dirs. Then check again",

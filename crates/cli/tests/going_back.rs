@@ -353,3 +353,16 @@ fn check_broker_puts_strays_back_by_topic_id() {
     fs::create_dir_all(dir.join("other-0/partition.metadata")).unwrap();
     says(check(&own.cluster_id, 11), 1, "other-0/partition.metadata cannot be read");
 }
+
+#[test]
+fn check_broker_refuses_a_read_only_disk() {
+    let log = crate::full_disk::run_isolated(
+        r#"set -eu; cd "$1"; mkdir disk; mount -t tmpfs none disk
+        printf 'version=1\nnode.id=11\ncluster.id=c\n' > disk/meta.properties; mount -o remount,bind,ro disk
+        "$0" check-broker -b 127.0.0.1:1 --timeout-ms 100 disk || echo "exit code $?" >&2"#,
+    );
+    assert!(
+        log.contains("disk is on a read-only file system") && log.contains("exit code 1"),
+        "{log}"
+    );
+}

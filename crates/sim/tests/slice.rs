@@ -127,10 +127,10 @@ fn newest_voter_takes_no_snapshot_of_a_second_quorum() {
     assert_passes_with_first_voters_formatted(1_112_554);
 }
 
-/// Two empty disks elect a leader that lacks a record, and the fifth voter never learns of its addition.
+/// Two empty disks elect a leader that lacks a record, the fifth voter never learns of its addition, or one never catches up.
 #[test]
 fn later_voters_say_when_they_cannot_go_on() {
-    for seed in [1_313_629, 1_323_511, 1_335_953, 1_348_874] {
+    for seed in [1_313_629, 1_323_511, 1_335_953, 1_348_874, 1_438_684] {
         assert_passes_with_first_voters_formatted(seed);
     }
 }

@@ -59,7 +59,8 @@ fn changes(it: &Consequences) -> String {
             &it.topics_gone,
         ),
         (
-            "topic(s) deleted since are back, and empty: brokers have deleted their data",
+            "topic(s) deleted since are back, and empty: brokers have deleted their data. If they were stopped within a minute, \
+             run quorate check-broker before they start",
             &it.topics_back_empty,
         ),
         (

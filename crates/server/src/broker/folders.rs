@@ -14,6 +14,9 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+/// The ending of a folder that Kafka has set aside.
+const STRAY: &str = "-stray";
+
 /// Kafka shortens the topic's name in a stray, so that the whole name has at most 255 characters.
 const STRAY_TOPIC_MAX: usize = 200;
 
@@ -35,6 +38,8 @@ pub struct Listing {
     folders: BTreeMap<String, Uuid>,
     /// The names of the folders that it has set aside, by topic id and partition. Kafka never deletes them, so some may be years old.
     strays: BTreeMap<(Uuid, i32), Vec<String>>,
+    /// The same for those that it deletes a minute after its next start.
+    deleted: BTreeMap<(Uuid, i32), Vec<String>>,
 }
 
 impl Listing {
@@ -53,7 +58,8 @@ impl Listing {
             return None;
         }
         let folders = folders_in(dir);
-        Some(Listing { dir: dir.to_owned(), device, id, strays: strays_among(&folders), folders })
+        let [strays, deleted] = [STRAY, "-delete"].map(|it| with_ending(&folders, it));
+        Some(Listing { dir: dir.to_owned(), device, id, strays, deleted, folders })
     }
 
     /// The folders in which Kafka has set this partition aside.
@@ -63,7 +69,7 @@ impl Listing {
             Vec::from_iter(self.strays.get(&key).into_iter().flatten().map(|it| self.dir.join(it)));
         // If another topic has taken the name, `mv` without -T puts the folder inside that one.
         if let Some((namesake, _)) = self.namesake(partition, topic) {
-            let inside = strays_among(&folders_in(&namesake)).remove(&key);
+            let inside = with_ending(&folders_in(&namesake), STRAY).remove(&key);
             all.extend(inside.into_iter().flatten().map(|it| namesake.join(it)));
         }
         all
@@ -87,14 +93,18 @@ fn folders_in(dir: &Path) -> BTreeMap<String, Uuid> {
     fs::read_dir(dir).into_iter().flatten().flatten().filter_map(replica).collect()
 }
 
-fn strays_among(folders: &BTreeMap<String, Uuid>) -> BTreeMap<(Uuid, i32), Vec<String>> {
-    let mut strays = BTreeMap::<_, Vec<_>>::new();
+/// The names with this ending, by topic id and partition.
+fn with_ending(
+    folders: &BTreeMap<String, Uuid>,
+    ending: &str,
+) -> BTreeMap<(Uuid, i32), Vec<String>> {
+    let mut found = BTreeMap::<_, Vec<_>>::new();
     for (name, topic) in folders {
-        if let Some(partition) = partition_in(name, "-stray") {
-            strays.entry((*topic, partition)).or_default().push(name.clone());
+        if let Some(partition) = partition_in(name, ending) {
+            found.entry((*topic, partition)).or_default().push(name.clone());
         }
     }
-    strays
+    found
 }
 
 /// The partition's number in `NAME-PARTITION.ID` with this ending. Kafka shortens a long NAME.
@@ -181,7 +191,9 @@ impl<'a> Folders<'a> {
     /// Whether the broker has had this replica in that directory, and would create it again, empty.
     pub(super) fn lacks(&self, partition: &TopicPartition, directory: Uuid) -> bool {
         self.has_no_folder(partition)
-            && (self.is_created_elsewhere(directory) || self.has_stray(partition, directory))
+            && (self.is_created_elsewhere(directory)
+                || self.has_stray(partition, directory)
+                || self.deleted_folder(partition).is_some())
     }
 
     /// Whether no directory that works has it.
@@ -194,17 +206,17 @@ impl<'a> Folders<'a> {
         self.image.topics.by_name(&partition.topic).map(|it| it.id)
     }
 
-    /// Whether this directory may be gone, and Kafka would create its replicas in another one.
+    /// Whether a replica of this directory may be on a disk that is gone or has failed, and Kafka would create it again.
     ///
     /// A broker with several disks reports the directory of a moved replica only at its next start. Until then, it may be any. While
-    /// a directory has failed, Kafka waits for the replicas of known directories, but creates the others.
+    /// a directory has failed, Kafka waits for the replicas that the quorum knows there. It creates all others, also one that was
+    /// moved there by hand.
     fn is_created_elsewhere(&self, directory: Uuid) -> bool {
         let has_failed_disk = self.listings.iter().any(Option::is_none);
+        let works = self.listings.iter().flatten().any(|it| it.id == Some(directory));
         match is_known_directory(directory) {
-            true => {
-                !has_failed_disk
-                    && self.listings.iter().flatten().all(|it| it.id != Some(directory))
-            }
+            true if has_failed_disk => works,
+            true => !works,
             false => self.have_disks_changed || has_failed_disk,
         }
     }
@@ -310,20 +322,18 @@ impl<'a> Folders<'a> {
     }
 
     /// Folders that Kafka is about to delete, of replicas that the quorum has and that have no other folder.
-    pub fn deleted_folders(&self) -> Vec<PathBuf> {
-        let is_needed = |name: &str, topic: Uuid| {
-            let partition = partition_in(name, "-delete")?;
-            let is_own = self.image.topics.partition(topic, partition)?.is_on(self.broker);
-            let topic = self.image.topics.by_id(topic)?.name.to_string();
-            Some(is_own && self.has_no_folder(&TopicPartition { topic, partition }))
-        };
-        let all = self
-            .listings
+    pub fn deleted_folders(&self) -> impl Iterator<Item = (TopicPartition, PathBuf)> {
+        let missing =
+            replicas(self.image, self.broker).filter(|(name, _)| self.has_no_folder(name));
+        missing.filter_map(|(name, _)| self.deleted_folder(&name).map(|it| (name, it)))
+    }
+
+    fn deleted_folder(&self, partition: &TopicPartition) -> Option<PathBuf> {
+        let key = (self.topic_id(partition)?, partition.partition);
+        self.listings
             .iter()
             .flatten()
-            .flat_map(|home| home.folders.iter().map(move |it| (home, it)));
-        let needed = all.filter(|(_, (name, topic))| is_needed(name, **topic) == Some(true));
-        needed.map(|(home, (name, _))| home.dir.join(name)).collect()
+            .find_map(|it| Some(it.dir.join(it.deleted.get(&key)?.first()?)))
     }
 
     /// Indexes that must be deleted, in folders that were renamed or copied by hand. Otherwise Kafka deletes their records as expired.

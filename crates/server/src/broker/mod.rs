@@ -3,9 +3,11 @@
 mod folders;
 mod new_disk;
 mod process;
+mod thread_counts;
 
 pub use folders::{Folders, Listing, Stray};
 pub use process::{BROKER_PROPERTIES, become_broker, is_program};
+pub use thread_counts::dynamic_thread_counts;
 
 use crate::child;
 use crate::driver::core::PublishedImage;
@@ -282,7 +284,10 @@ impl Supervisor {
         let waited = self.first_check.get_or_init(Instant::now).elapsed();
         let is_settled = waited > self.session_timeout * 3 / 2;
         self.disks.prepare_start(&view, is_settled)?;
-        self.is(Order::Run).then(|| self.files.start(&self.node)).transpose()
+        let broker =
+            thread_counts::with_thread_counts(&self.node.broker, &image, self.node.broker_id);
+        let node = CombinedNode { broker, ..CombinedNode::clone(&self.node) };
+        self.is(Order::Run).then(|| self.files.start(&node)).transpose()
     }
 
     /// An empty directory says nothing about the quorum that it joins, so this is checked at run time too.

@@ -125,7 +125,9 @@ impl DiskCheck {
         if let Some(why) = why {
             wait.has_reported = true;
             let stray = first.strays().find(|it| matters(&it.partition));
-            return Err(stray.map(|it| self.advise_renaming(&it.folder)).unwrap_or_default() + &why);
+            let deleted = || first.deleted_folders().find(|(it, _)| matters(it)).map(|(_, it)| it);
+            let aside = stray.map(|it| it.folder).or_else(deleted);
+            return Err(aside.map(|it| self.advise_renaming(&it)).unwrap_or_default() + &why);
         }
         if wait.accepted.is_some() {
             tracing::warn!(

@@ -448,10 +448,14 @@ fn any_replica_may_lead_empty_after_an_unclean_election() {
 #[test]
 fn moved_replica_may_be_on_the_failed_disk() {
     for broken in [META_PROPERTIES, LOCK] {
-        for (directory, starts) in [(Uuid::from_u128(202), true), (Uuid::DIR_UNASSIGNED, false)] {
+        for (directory, starts) in [
+            (Uuid::from_u128(202), true),
+            (Uuid::from_u128(201), false),
+            (Uuid::DIR_UNASSIGNED, false),
+        ] {
             let mut node = Node::new();
             node.add_partition(directory, 0);
-            for folder in ["second", "second/a-3"] {
+            for folder in ["a-0", "second", "second/a-3"] {
                 node.rescue(folder);
             }
             std::os::unix::fs::symlink(broken, node.path("second").join(broken)).unwrap();
@@ -459,4 +463,16 @@ fn moved_replica_may_be_on_the_failed_disk() {
             assert_eq!(node.start().is_ok(), starts, "{broken}, {directory}");
         }
     }
+}
+
+/// The node was stopped right after the deletion of the topic, and a restore has brought that back.
+#[test]
+fn folder_that_is_about_to_be_deleted_holds_the_broker() {
+    let mut node = Node::new();
+    for folder in ["a-1", "a-0.5f3c-delete"] {
+        node.rescue(folder);
+    }
+    assert!(node.start().is_err_and(|it| it.contains("a-0.5f3c-delete. Get")));
+    node.change(0, &[2], &[]);
+    assert_eq!(node.start(), Ok(()), "a former replica needs nothing");
 }
