@@ -285,8 +285,8 @@ impl Supervisor {
         let is_settled = waited > self.session_timeout * 3 / 2;
         self.disks.prepare_start(&view, is_settled)?;
         let broker =
-            thread_counts::with_thread_counts(&self.node.broker, &image, self.node.broker_id);
-        let node = CombinedNode { broker, ..CombinedNode::clone(&self.node) };
+            thread_counts::with_thread_counts(&self.node.broker, &image, self.node.broker_id)?;
+        let node = CombinedNode { broker, ..self.node.clone() };
         self.is(Order::Run).then(|| self.files.start(&node)).transpose()
     }
 

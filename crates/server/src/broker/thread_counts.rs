@@ -24,12 +24,16 @@ pub fn dynamic_thread_counts(image: &Image, broker: NodeId) -> Vec<String> {
 }
 
 /// The broker's file, with these numbers in place of its own.
-pub(super) fn with_thread_counts(file: &Properties, image: &Image, broker: NodeId) -> Properties {
+pub(super) fn with_thread_counts(
+    file: &Properties,
+    image: &Image,
+    broker: NodeId,
+) -> Result<Properties, String> {
     let mut file = file.clone();
     for setting in dynamic_thread_counts(image, broker) {
-        file.override_with(&setting).expect("it has an equals sign");
+        file.override_with(&setting).map_err(|why| why.to_string())?;
     }
-    file
+    Ok(file)
 }
 
 #[cfg(test)]
@@ -53,6 +57,7 @@ fn file_gets_the_dynamic_numbers_of_threads() {
         &Properties::parse(b"num.io.threads=8\nnode.id=1", "f").unwrap(),
         &image,
         id,
-    );
+    )
+    .unwrap();
     assert_eq!(["num.io.threads", "node.id"].map(|it| file.value(it)), ["32", "1"]);
 }
