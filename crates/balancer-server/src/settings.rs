@@ -199,10 +199,8 @@ fn client(properties: &Tracked, problems: &mut Vec<String>) -> Options {
     problems.extend(unusable.into_iter().map(|it| describe(it, properties)));
     let mut options = Options {
         reuses_lookups: true,
-        one_cluster: Some(Default::default()),
-        client_id: get("client.id").unwrap_or_else(|| "quorate-balancer".to_owned()),
         request_timeout: REQUEST_TIMEOUT,
-        ..Default::default()
+        ..Options::for_brokers(get("client.id").unwrap_or_else(|| "quorate-balancer".to_owned()))
     };
     if problems.is_empty() {
         match ClientSecurity::load(&security) {

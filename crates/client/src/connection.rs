@@ -35,6 +35,12 @@ pub struct Options {
 }
 
 impl Options {
+    /// For a program that calls brokers at the addresses in their metadata. It stays with the cluster that it reaches first.
+    pub fn for_brokers(client_id: impl Into<String>) -> Options {
+        let one_cluster = Some(Arc::default());
+        Options { client_id: client_id.into(), one_cluster, ..Options::default() }
+    }
+
     /// What the certificate at this address must name.
     pub(crate) fn name_for<'a>(&'a self, address: &'a str) -> &'a str {
         self.server_name.as_deref().unwrap_or(address)

@@ -1,6 +1,7 @@
 //! Finds the controllers of a cluster whose brokers are known.
 
 use crate::first_response::first_response;
+use crate::resource_type;
 use crate::{Admin, ClientError, Connection, Options, host_port};
 use quorate_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use quorate_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -11,7 +12,6 @@ use std::time::Duration;
 const PRODUCE: i16 = 0;
 /// `brokers` in DescribeCluster, and a broker's own settings in DescribeConfigs.
 const BROKERS: i8 = 1;
-const BROKER_RESOURCE: i8 = 4;
 /// How many brokers are asked for their settings, if the first ones do not respond.
 const BROKERS_ASKED: usize = 3;
 /// A command prints nothing during this search, so a frozen node must not make it long.
@@ -61,7 +61,7 @@ fn configured(
     options: &Options,
 ) -> Result<Vec<String>, ClientError> {
     let resource = DescribeConfigsResource {
-        resource_type: BROKER_RESOURCE,
+        resource_type: resource_type::BROKER,
         resource_name: broker.broker_id.to_string().as_str().into(),
         configuration_keys: Some(vec![
             "controller.quorum.bootstrap.servers".into(),

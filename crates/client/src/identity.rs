@@ -2,6 +2,7 @@
 //! was copied from another cluster leads there. Most requests do not name their cluster, so that one would accept them.
 
 use crate::quorum::DIRECT_METADATA_VERSION;
+use crate::resource_type::BROKER;
 use crate::{CONTROLLERS, ClientError, Connection, Options};
 use quorate_base::NodeId;
 use quorate_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -14,8 +15,6 @@ use quorate_protocol::{ApiKey, ErrorCode};
 const FIRST_WITH_IDENTITY: i16 = 5;
 /// In that request: only the cluster is checked.
 const ANY_NODE: NodeId = NodeId(-1);
-/// The number of the resource type "broker" in configuration requests.
-const BROKER: i8 = 4;
 
 /// A request that only this node of this cluster accepts (KIP-1242). Kafka before 4.4 accepts it for any node.
 pub fn identity_request(cluster_id: &str, node: NodeId) -> ApiVersionsRequest {

@@ -27,6 +27,7 @@ mod one_cluster;
 mod quorum;
 #[cfg(feature = "records")]
 pub mod records;
+pub mod resource_type;
 mod session;
 mod stream;
 mod tls;

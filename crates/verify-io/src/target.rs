@@ -1,6 +1,7 @@
 //! What is to be compared: the partitions of a cluster, with their replicas.
 
 use quorate_base::{NodeId, Uuid};
+use quorate_client::resource_type::TOPIC;
 use quorate_client::{Brokers, ClientError, Options, host_port};
 use quorate_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use quorate_protocol::messages::describe_configs_response::DescribeConfigsResult;
@@ -12,7 +13,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use thiserror::Error;
 
-const TOPIC: i8 = 2;
 pub(crate) const POLICY: &str = "cleanup.policy";
 /// Topics in a request for configurations.
 const TOPICS_AT_A_TIME: usize = 500;

@@ -141,7 +141,7 @@ mod tests {
     #[test]
     fn address_of_another_cluster_is_not_used() {
         let (own, other) = (start([("a", 5)]), start([("b", 5)]));
-        let options = Options { one_cluster: Some(Default::default()), ..Default::default() };
+        let options = Options::for_brokers("test");
         let ask = |bootstrap: Vec<String>| {
             Brokers::connect(bootstrap, options.clone())?.call_any(MetadataRequest::default())
         };

@@ -7,6 +7,7 @@ use super::{
     StateReader, min_in_sync,
 };
 use quorate_base::{NodeId, Uuid};
+use quorate_client::resource_type::{BROKER, TOPIC};
 use quorate_client::{ClientError, Options, quorum_request, versions_request};
 use quorate_operations::{
     CORDONED_DIRECTORIES, ConfigKey, KafkaRequest, ObservedBroker, ObservedCluster,
@@ -20,8 +21,6 @@ use quorate_protocol::messages::{DescribeConfigsRequest, MetadataRequest};
 use quorate_protocol::{ErrorCode, KStr};
 use std::collections::{BTreeMap, BTreeSet};
 
-const TOPIC: i8 = 2;
-const BROKER: i8 = 4;
 /// The `config_source` of values that are set on the topic or broker itself.
 const OWN_VALUE: [(i8, i8); 2] = [(TOPIC, 1), (BROKER, 2)];
 

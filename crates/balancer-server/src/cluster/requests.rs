@@ -1,6 +1,7 @@
 //! Converts requests of the operations to Kafka's protocol.
 
 use quorate_base::NodeId;
+use quorate_client::resource_type::{BROKER, TOPIC};
 use quorate_operations::{ConfigKey, Failure, KafkaRequest, KafkaResponse, TopicPartition};
 use quorate_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
@@ -19,8 +20,6 @@ use quorate_protocol::messages::{
 use quorate_protocol::{AnyRequest, AnyResponse, ErrorCode, KStr};
 use std::collections::BTreeMap;
 
-const TOPIC: i8 = 2;
-const BROKER: i8 = 4;
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 const PREFERRED: i8 = 0;

@@ -3,14 +3,13 @@
 use super::requests::config_changes;
 use super::{BrokerLinks, READ_TIMEOUT};
 use quorate_client::ClientError;
+use quorate_client::resource_type::TOPIC;
 use quorate_operations::{ConfigKey, KafkaRequest};
 use quorate_protocol::messages::DescribeConfigsRequest;
 use quorate_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use quorate_protocol::messages::describe_configs_response::DescribeConfigsResult;
 use std::collections::BTreeMap;
 
-/// The number of the resource type "topic" in configuration requests.
-const TOPIC: i8 = 2;
 /// How many replicas must have a record before a write with acks=all succeeds.
 pub(crate) const MIN_IN_SYNC: &str = "min.insync.replicas";
 

@@ -5,6 +5,7 @@
 
 use super::metadata;
 use quorate_base::NodeId;
+use quorate_client::resource_type::BROKER;
 use quorate_client::{Brokers, ClientError};
 use quorate_protocol::messages::DescribeConfigsRequest;
 use quorate_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -12,7 +13,6 @@ use std::collections::BTreeMap;
 
 const SETTING: &str = "transaction.state.log.num.partitions";
 pub(super) const TOPIC: &str = "__transaction_state";
-const BROKER: i8 = 4;
 
 /// Compares the setting of all brokers. Returns `None` if they are equal, or if too few brokers respond.
 pub fn disagreement(brokers: &mut Brokers) -> Option<String> {

@@ -67,17 +67,8 @@ pub fn responding_brokers(list: &str, client: &Options) -> Result<Vec<String>, F
 
 /// How to connect to the brokers in this list.
 pub fn client_for(parsed: &Parsed, list: &str) -> Result<Options, Failure> {
-    let client_id = "quorate-balance".to_owned();
-    client_options(
-        parsed,
-        &addresses(list),
-        Options {
-            client_id,
-            reuses_lookups: true,
-            one_cluster: Some(Default::default()),
-            ..Default::default()
-        },
-    )
+    let client = Options { reuses_lookups: true, ..Options::for_brokers("quorate-balance") };
+    client_options(parsed, &addresses(list), client)
 }
 
 fn addresses(list: &str) -> Vec<String> {

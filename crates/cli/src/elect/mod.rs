@@ -156,12 +156,7 @@ fn connect(parsed: &Parsed) -> Result<(Cluster, Vec<Target>), Failure> {
         false => parsed.value("path-to-json-file").map(read_list).transpose()?,
     };
     let addresses = Bootstrap::from_args(parsed)?.addresses;
-    let client = Options {
-        client_id: "quorate-elect".to_owned(),
-        one_cluster: Some(Default::default()),
-        ..Default::default()
-    };
-    let client = client_options(parsed, &addresses, client)?;
+    let client = client_options(parsed, &addresses, Options::for_brokers("quorate-elect"))?;
     let (cluster, mut targets) =
         Cluster::connect(addresses, client, parsed.value("topic"), partition.transpose()?)?;
     if let Some(mut listed) = listed {

@@ -119,12 +119,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     });
     let (partition, since_ms) = (partition.transpose()?, since.transpose()?);
     let addresses = Bootstrap::from_args(parsed)?.addresses;
-    let client = Options {
-        client_id: "quorate-verify".to_owned(),
-        one_cluster: Some(Default::default()),
-        ..Default::default()
-    };
-    let client = client_options(parsed, &addresses, client)?;
+    let client = client_options(parsed, &addresses, Options::for_brokers("quorate-verify"))?;
     let mut cluster = list(&addresses, &client, parsed.value("topic"), partition)?;
     if let Some(note) = &cluster.note {
         tell(&format!("note: {note}"));

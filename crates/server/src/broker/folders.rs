@@ -278,12 +278,18 @@ impl<'a> Folders<'a> {
         missing.filter_map(|(name, it)| self.stray(&name, it.directory_on(self.broker)?))
     }
 
-    /// The folder of this partition, and its directory.
+    /// The folders of this partition, each with its directory.
+    fn folders(&self, partition: &TopicPartition) -> Vec<(&Listing, PathBuf)> {
+        let Some(topic) = self.topic_id(partition) else { return Vec::new() };
+        let name = partition.to_string();
+        let homes =
+            self.listings.iter().flatten().filter(|it| it.folders.get(&name) == Some(&topic));
+        homes.map(|it| (it, it.dir.join(&name))).collect()
+    }
+
+    /// The first of them. There is only one, unless [`Folders::duplicates`] says otherwise.
     fn folder(&self, partition: &TopicPartition) -> Option<(&Listing, PathBuf)> {
-        let (name, topic) = (partition.to_string(), self.topic_id(partition)?);
-        let home =
-            self.listings.iter().flatten().find(|it| it.folders.get(&name) == Some(&topic))?;
-        Some((home, home.dir.join(name)))
+        self.folders(partition).into_iter().next()
     }
 
     /// Strays of partitions that have a folder too, each with that folder. Either may have the records: the stray is a former replica, or
@@ -305,10 +311,7 @@ impl<'a> Folders<'a> {
     /// The folders of each partition that has one on several disks. Kafka may have created one of them, empty, while a disk was away.
     pub fn duplicates(&self) -> Vec<Vec<PathBuf>> {
         let homes = replicas(self.image, self.broker).map(|(partition, _)| {
-            let (name, topic) = (partition.to_string(), self.topic_id(&partition));
-            let homes =
-                self.listings.iter().flatten().filter(|it| it.folders.get(&name) == topic.as_ref());
-            Vec::from_iter(homes.map(|it| it.dir.join(&name)))
+            Vec::from_iter(self.folders(&partition).into_iter().map(|(_, folder)| folder))
         });
         homes.filter(|it| it.len() > 1).collect()
     }
