@@ -14,6 +14,7 @@ mod jks;
 mod jwks;
 mod jwt;
 pub mod kerberos;
+mod log_limit;
 pub mod names;
 mod oauth;
 pub mod outgoing;
@@ -27,6 +28,7 @@ pub mod tls;
 
 pub use jwks::KeySet;
 pub use jwt::{JwtError, JwtRules, VerifiedJwt};
+pub use log_limit::LogLimit;
 pub use oauth::{KeySource, TokenSource};
 pub use quorate_config::{Secret, connection as settings};
 pub use reloading::{RELOAD_INTERVAL, ReloadingTlsConfig};

@@ -10,6 +10,7 @@ use super::load::{broker_stats, partition_load};
 use super::metrics::{RequestCounts, ScoreCache, metrics};
 use super::operate::stopped;
 use super::query::{Query, distinct, wrong};
+use super::request_log::RequestLog;
 use super::reviews::{Parked, Reviews};
 use super::settings::ApiSettings;
 use super::state::state;
@@ -76,6 +77,7 @@ pub(crate) struct Api {
     /// The last known state of the executor. It is used while the operations do not respond.
     executor: Mutex<Option<ExecutorState>>,
     counts: RequestCounts,
+    pub(super) log: RequestLog,
     fence: Fence,
     scores: ScoreCache,
     long_requests: Arc<Semaphore>,
@@ -111,6 +113,7 @@ impl Api {
             reviews,
             executor: Mutex::default(),
             counts: RequestCounts::default(),
+            log: RequestLog::default(),
             fence: Fence::default(),
             scores: ScoreCache::default(),
             long_requests: Arc::new(Semaphore::new(LONG_REQUESTS_MAX)),

@@ -49,15 +49,9 @@ pub(crate) async fn serve(
     remote: IpAddr,
 ) -> Response<Full<Bytes>> {
     let (parts, body) = request.into_parts();
-    let is_change = parts.method == Method::POST;
-    let line = format!("{} {}", parts.method, parts.uri.path());
+    let (method, uri) = (parts.method.clone(), parts.uri.clone());
     let mut response = respond(api, parts, body, remote).await;
-    let status = response.status().as_u16();
-    if is_change || status >= 500 {
-        tracing::info!(%remote, status, "{line}");
-    } else {
-        tracing::debug!(%remote, status, "{line}");
-    }
+    api.log.write(&method, uri.path(), response.status().as_u16(), remote);
     let headers = response.headers_mut();
     headers.insert("cruise-control-version", HeaderValue::from_static(CRUISE_CONTROL_VERSION));
     let program = concat!("quorate-", env!("CARGO_PKG_VERSION"));

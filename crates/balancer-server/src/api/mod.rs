@@ -20,6 +20,7 @@ mod operation;
 mod optimization;
 mod past;
 mod query;
+mod request_log;
 mod reviews;
 mod schema;
 mod server;
