@@ -273,7 +273,8 @@ fn capacities(properties: &Tracked) -> Result<Capacities, String> {
         return Ok(Capacities::default());
     };
     let at = |why: String| format!("{source}: capacity.config.file={value}: {why}");
-    let text = std::fs::read_to_string(value.trim()).map_err(|why| at(why.to_string()))?;
+    let text = quorate_security::files::read_to_string(value.trim().as_ref())
+        .map_err(|why| at(why.to_string()))?;
     Capacities::parse(&text).map_err(at)
 }
 

@@ -1,7 +1,7 @@
 //! Certificates that change under a running controller, whose user is the subject of its certificate.
 
-use crate::support::running::{AUTHORIZER, Running, alone};
-use crate::support::{DEADLINE, http_get, quorate, wait_for};
+use crate::support::running::{AUTHORIZER, Running, alone, start};
+use crate::support::{DEADLINE, Node, free_ports, http_get, quorate, wait_for};
 use quorate_client::{Connection, Options};
 use quorate_config::security::SecurityConfig;
 use quorate_protocol::messages::CreateAclsRequest;
@@ -155,4 +155,41 @@ fn deleted_store_of_a_migration_prevents_a_restart() {
     std::fs::remove_file(store).unwrap();
     wait_for("the answer is no", || Some(ask()).filter(|it| it.exit_code == 3))
         .assert_out(3, "trust.pem");
+}
+
+fn migration_with(authority: &Authority, setting: &str) -> String {
+    format!(
+        "zookeeper.metadata.migration.enable=true\nzookeeper.connect=127.0.0.1:1\ninter.broker.listener.name=PLAINTEXT\n\
+         zookeeper.ssl.client.enable=true\nzookeeper.ssl.truststore.location={}\n{setting}",
+        authority.path("trust.pem").display()
+    )
+}
+
+#[test]
+fn expired_certificate_for_zookeeper_is_reported_and_prevents_a_restart() {
+    let authority = Authority::new();
+    authority.write("zookeeper.pem", "controller", 2090);
+    let keys =
+        format!("zookeeper.ssl.keystore.location={}", authority.path("zookeeper.pem").display());
+    let it = alone(&[&migration_with(&authority, &keys)]);
+    let ask = || quorate(&["quorum", "-b", &it.address, "safe-to-stop", "1", "--accept-outage"]);
+    it.status_with("the first one expires at 2090-01-01");
+    assert_eq!(ask().exit_code, 0);
+    authority.write("zookeeper.pem", "controller", 2020);
+    assert!(it.incident("certificate_expires").contains("expired at 2020-01-01"));
+    wait_for("the answer is no", || Some(ask()).filter(|it| it.exit_code == 3))
+        .assert_out(3, "the certificate for ZooKeeper, or its authority, expired at 2020-01-01");
+}
+
+#[test]
+fn missing_store_for_zookeeper_is_no_wrong_configuration() {
+    let authority = Authority::new();
+    for (setting, code) in
+        [("zookeeper.ssl.keystore.location=/absent.pem", 1), ("zookeeper.ssl.crl.enable=yes", 2)]
+    {
+        let settings = migration_with(&authority, setting);
+        let it = start(Node::dynamic(1), &["--standalone"], free_ports(1)[0], &[&settings]);
+        let (exit_code, log) = it.server.end();
+        assert_eq!(exit_code, Some(code), "{log}");
+    }
 }

@@ -24,6 +24,12 @@ pub fn read(path: &Path) -> io::Result<Vec<u8>> {
     read_within(path, PATIENCE)
 }
 
+/// The same for [`std::fs::read_to_string`].
+pub fn read_to_string(path: &Path) -> io::Result<String> {
+    String::from_utf8(read(path)?)
+        .map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why.utf8_error()))
+}
+
 /// The same for [`std::fs::metadata`].
 pub(crate) fn metadata(path: &Path) -> io::Result<Metadata> {
     within((path.to_owned(), None), PATIENCE, |path| std::fs::metadata(path))

@@ -69,6 +69,9 @@ pub enum StartError {
     /// A key store, trust store or token key cannot be loaded.
     #[error("{0}")]
     Security(#[from] SecurityError),
+    /// A store or the JAAS file of a migration from ZooKeeper cannot be loaded.
+    #[error("{0}")]
+    MigrationFile(String),
     /// The metadata directory cannot be opened.
     #[error("{0}")]
     Storage(#[from] StorageError),
@@ -94,6 +97,7 @@ impl StartError {
             StartError::Config(_) => exit::USAGE,
             // A service manager must try again, because another program may still be writing the store.
             StartError::Security(_) => exit::FAILED,
+            StartError::MigrationFile(_) => exit::FAILED,
             StartError::Storage(error) => error.exit_code(),
             StartError::Listen { .. } | StartError::System(_) => exit::FAILED,
             StartError::Bootstrap(_) => exit::REFUSED,

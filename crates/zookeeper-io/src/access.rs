@@ -4,6 +4,7 @@ use crate::jaas_file;
 use quorate_config::connection::{OutgoingSettings, Protocol, Unusable};
 use quorate_config::table::row;
 use quorate_config::{Properties, Secret};
+use quorate_security::files;
 use quorate_security::outgoing::ClientSecurity;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -29,6 +30,17 @@ impl Access {
         self.protects_znodes && self.login.is_none() && self.security.tls.is_none()
     }
 
+    /// When the certificate for ZooKeeper or its authority expires, in seconds since 1970; `None` without one.
+    pub fn certificate_ends(&self) -> Option<i64> {
+        self.security.tls.as_ref()?.ends()
+    }
+
+    /// The part of [`Access::read`] that reads no file. Only another configuration repairs its errors.
+    pub fn check_settings(properties: &Properties) -> Result<(), String> {
+        tls_settings(properties)?;
+        is_true(properties, "zookeeper.set.acl").map(drop)
+    }
+
     /// Reads `zookeeper.ssl.*` and `zookeeper.set.acl`, the stores that they name, and the section `Client` of the JAAS file.
     /// Without `jaas_file`, that is the file which `KAFKA_OPTS` names, as for Kafka's programs.
     pub fn read(properties: &Properties, jaas_file: Option<&Path>) -> Result<Access, String> {
@@ -51,8 +63,14 @@ fn is_true(properties: &Properties, name: &str) -> Result<bool, String> {
 }
 
 fn tls(properties: &Properties) -> Result<ClientSecurity, String> {
+    let Some(settings) = tls_settings(properties)? else { return Ok(ClientSecurity::default()) };
+    ClientSecurity::load(&settings)
+        .map_err(|why| format!("{}: {}", properties.file(), with_zookeepers_names(&why)))
+}
+
+fn tls_settings(properties: &Properties) -> Result<Option<OutgoingSettings>, String> {
     if !is_true(properties, "zookeeper.ssl.client.enable")? {
-        return Ok(ClientSecurity::default());
+        return Ok(None);
     }
     let file = properties.file();
     for name in ["zookeeper.ssl.crl.enable", "zookeeper.ssl.ocsp.enable"] {
@@ -79,8 +97,7 @@ fn tls(properties: &Properties) -> Result<ClientSecurity, String> {
     if let Some(Unusable { key, why }) = problems.first() {
         return Err(format!("{file}: zookeeper.{key}: {}", with_zookeepers_names(why)));
     }
-    ClientSecurity::load(&settings)
-        .map_err(|why| format!("{file}: {}", with_zookeepers_names(&why)))
+    Ok(Some(settings))
 }
 
 /// A message about TLS, with the names that its settings have for ZooKeeper.
@@ -99,7 +116,7 @@ fn login(named: Option<&Path>, java_options: &str) -> Result<Option<(String, Sec
         return Ok(None);
     };
     let (file, name) = (path.display(), property("zookeeper.sasl.clientconfig").unwrap_or(SECTION));
-    let text = std::fs::read_to_string(&path).map(Secret::new);
+    let text = files::read_to_string(&path).map(Secret::new);
     let text = text.map_err(|why| format!("cannot read the JAAS file {file}: {why}"))?;
     let wrong = |why: &str| format!("section {name} of the JAAS file {file}: {why}");
     let Some(jaas) = jaas_file::section(text.reveal(), name).map_err(|why| wrong(&why))? else {
@@ -136,6 +153,16 @@ mod tests {
             let why = tls(&Properties::parse(text.as_bytes(), "f").unwrap()).unwrap_err();
             assert!(why.contains(expected), "{why}");
         }
+    }
+
+    #[test]
+    fn jaas_file_that_hangs_is_an_error() {
+        let home = tempfile::tempdir().unwrap();
+        let (file, (done, result)) = (home.path().join("jaas"), std::sync::mpsc::channel());
+        assert!(std::process::Command::new("mkfifo").arg(&file).status().unwrap().success());
+        std::thread::spawn(move || done.send(login(Some(&file), "")));
+        let why = result.recv_timeout(std::time::Duration::from_secs(60)).unwrap().unwrap_err();
+        assert!(why.contains("does not respond"), "{why}");
     }
 
     #[test]

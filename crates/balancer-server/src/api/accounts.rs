@@ -43,7 +43,7 @@ struct Account {
 impl Accounts {
     /// Reads a file with lines in the format `name: password, ADMIN`.
     pub(crate) fn load(path: &Path) -> Result<Accounts, String> {
-        let text = std::fs::read_to_string(path)
+        let text = quorate_security::files::read_to_string(path)
             .map_err(|error| format!("cannot read {}: {error}", path.display()))?;
         Accounts::parse(&text).map_err(|why| format!("{}: {why}", path.display()))
     }

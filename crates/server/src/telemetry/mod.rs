@@ -84,7 +84,7 @@ pub struct Telemetry {
     pub snapshot_writes: DiskJobs,
     /// Why the next start would lack a file of the metadata directory.
     pub missing_file: tokio::sync::watch::Sender<Option<String>>,
-    /// Why it could not read the stores or the JAAS file of a migration from ZooKeeper.
+    /// Why it could not use the stores or the JAAS file of a migration from ZooKeeper.
     pub unusable_migration_file: tokio::sync::watch::Sender<Option<String>>,
     /// Why the committed offset or a vote cannot be saved.
     pub unwritable: tokio::sync::watch::Sender<Option<String>>,
@@ -411,6 +411,8 @@ impl ConnectionStats {
 pub struct CertificateStats {
     /// When the first one expires, in seconds since 1970; 0 if there is none.
     first_ends_seconds: AtomicI64,
+    /// The same for the certificates of a migration from ZooKeeper.
+    of_migration: AtomicI64,
     unusable_stores: AtomicU64,
     /// Why a store or a keytab cannot be loaded now.
     pub unusable_file: tokio::sync::watch::Sender<Option<String>>,
@@ -423,6 +425,11 @@ impl CertificateStats {
         self.unusable_stores.store(unusable_stores as u64, Relaxed);
     }
 
+    /// Sets when the first certificate for ZooKeeper or its brokers expires, in seconds since 1970.
+    pub fn set_of_migration(&self, ends_seconds: Option<i64>) {
+        self.of_migration.store(ends_seconds.unwrap_or(0), Relaxed);
+    }
+
     /// Number of stores whose changed files cannot be loaded.
     pub fn unusable_stores(&self) -> u64 {
         self.unusable_stores.load(Relaxed)
@@ -430,7 +437,8 @@ impl CertificateStats {
 
     /// When the first certificate expires; `None` without TLS.
     pub fn first_ends_seconds(&self) -> Option<i64> {
-        Some(self.first_ends_seconds.load(Relaxed)).filter(|it| *it != 0)
+        let all = [&self.first_ends_seconds, &self.of_migration].map(|it| it.load(Relaxed));
+        all.into_iter().filter(|it| *it != 0).min()
     }
 }
 

@@ -17,7 +17,7 @@ use crate::renewals::reload_regularly;
 use crate::run::StartError;
 use crate::telemetry::Telemetry;
 use brokers::BrokerConnections;
-use quorate_base::{Epoch, LogLevel, Offset};
+use quorate_base::{Epoch, LogLevel, Offset, utc_text};
 use quorate_config::{ConfigError, Problem, ServerConfig, ZkMigrationConfig};
 use quorate_controller::{ControllerConfig, ReadView, protect_from_copy};
 use quorate_security::outgoing::ClientSecurity;
@@ -50,8 +50,9 @@ pub(crate) fn start(
     node: NodeAccess,
 ) -> Result<(), StartError> {
     let wrong = |why: String| ConfigError::Problems(vec![Problem(why)]);
-    let (security, access) = load_logins(config).map_err(wrong)?;
-    watch_files(config.clone(), node.telemetry.clone())?;
+    Access::check_settings(&config.properties).map_err(wrong)?;
+    let (security, access) = load_logins(config).map_err(StartError::MigrationFile)?;
+    watch_files(config.clone(), node.telemetry.clone(), node.clock)?;
     let settings = DriverConfig {
         node_id: controller.node_id,
         cluster_id: controller.cluster_id.to_string(),
@@ -81,13 +82,40 @@ pub fn load_logins(config: &ZkMigrationConfig) -> Result<(ClientSecurity, Access
     Ok((security, Access::read(&config.properties, None)?))
 }
 
-/// Reports files that the next start could not read.
-fn watch_files(mut config: ZkMigrationConfig, telemetry: Arc<Telemetry>) -> io::Result<()> {
+/// Reports files that the next start could not use, and when their certificates expire. An open session hides both.
+fn watch_files(
+    mut config: ZkMigrationConfig,
+    telemetry: Arc<Telemetry>,
+    clock: Clock,
+) -> io::Result<()> {
     // Loading a login would call its issuer.
     config.broker_security.sasl = None;
     reload_regularly(move || {
-        telemetry.unusable_migration_file.send_replace(load_logins(&config).err());
+        let checked = load_logins(&config).and_then(|(brokers, zookeeper)| {
+            let of_brokers = brokers.tls.as_ref().and_then(|it| it.ends());
+            let ends = [of_brokers, zookeeper.certificate_ends()];
+            telemetry.certificates.set_of_migration(ends.into_iter().flatten().min());
+            let now_ms = clock.now().wall_ms;
+            check_expiry("ZooKeeper", zookeeper.certificate_ends(), now_ms)?;
+            check_expiry(
+                &format!("listener {} of the brokers", config.broker_listener),
+                of_brokers,
+                now_ms,
+            )
+        });
+        telemetry.unusable_migration_file.send_replace(checked.err());
     })
+}
+
+/// `ends` is in seconds since 1970.
+fn check_expiry(peer: &str, ends: Option<i64>, now_ms: i64) -> Result<(), String> {
+    match ends.map(|it| it.saturating_mul(1000)).filter(|it| *it <= now_ms) {
+        None => Ok(()),
+        Some(ms) => Err(format!(
+            "the certificate for {peer}, or its authority, expired at {}. Replace it in the store",
+            utc_text(ms)
+        )),
+    }
 }
 
 /// The checks that a request for the same ACLs and passwords would get.
