@@ -21,8 +21,7 @@ struct Members {
 
 #[derive(Debug)]
 struct Member {
-    /// The client's address, or its network.
-    network: IpAddr,
+    from: IpAddr,
     activity: Arc<Activity>,
     /// `None` for the short time between registration and start.
     task: Option<AbortHandle>,
@@ -48,8 +47,8 @@ impl Crowd {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Registers a connection and starts its task. If `most` are open, closes one of the client with the most
-    /// connections: the one that has been idle longest, or a busy one if none is idle. A client that does not read its
+    /// Registers a connection and starts its task. If `most` are open, closes one of the network with the most
+    /// connections, and of the address with most in it: the one that has been idle longest, or a busy one if none is idle. A client that does not read its
     /// response is idle.
     pub(super) fn join(
         self: &Arc<Crowd>,
@@ -62,7 +61,7 @@ impl Crowd {
         let surplus = if members.by_id.len() >= most { members.remove_surplus() } else { None };
         let id = members.next_id;
         members.next_id += 1;
-        let member = Member { network: network(from), activity: activity.clone(), task: None };
+        let member = Member { from, activity: activity.clone(), task: None };
         members.by_id.insert(id, member);
         // The tasks may end at once, and then need this lock.
         drop(members);
@@ -79,14 +78,17 @@ impl Crowd {
 impl Members {
     fn remove_surplus(&mut self) -> Option<Member> {
         let mut counts: BTreeMap<IpAddr, usize> = BTreeMap::new();
+        let mut of_networks = counts.clone();
         for member in self.by_id.values() {
-            *counts.entry(member.network).or_default() += 1;
+            *counts.entry(member.from).or_default() += 1;
+            *of_networks.entry(network(member.from)).or_default() += 1;
         }
         let started = self.by_id.iter().filter(|(_, it)| it.task.is_some());
         let (.., id) = started
             .map(|(id, it)| {
                 let (is_busy, last) = it.activity.change(|state| (state.is_busy, state.last));
-                (Reverse(counts.get(&it.network).copied()), is_busy, last, *id)
+                let crowd = (of_networks.get(&network(it.from)), counts.get(&it.from));
+                (Reverse(crowd), is_busy, last, *id)
             })
             .min()?;
         self.by_id.remove(&id)

@@ -95,7 +95,7 @@ pub async fn serve(bound: BoundListener, tls: HttpTls, pages: Pages, limits: Htt
         let who = Holder { trust: Trust::Stranger, address: network(address) };
         let reader = Arc::new(Reader { address: who.address, close: Notify::new() });
         let unread = unread.clone();
-        crowd.join(who.address, who.address, |place| {
+        crowd.join(address, who.address, |place| {
             let task = tokio::spawn(async move {
                 // A response is one single write.
                 let _ = stream.set_nodelay(true);

@@ -40,7 +40,7 @@ struct Members {
 struct Member {
     from: IpAddr,
     network: IpAddr,
-    /// Its network, and its principal after it has logged in.
+    /// Its network, its address in that, and its principal after it has logged in.
     owners: Vec<Owner>,
     presence: Arc<Presence>,
     /// `None` for the short time between registration and start.
@@ -167,9 +167,9 @@ impl Crowd {
         let mut members = self.lock();
         let id = members.next_id;
         members.next_id += 1;
-        let owner = Owner::Network(network);
-        members.owners.add(&owner, id);
-        let owners = vec![owner];
+        let mut owners = vec![Owner::Network(network)];
+        owners.extend((from != network).then_some(Owner::Host { network, address: from }));
+        owners.iter().for_each(|it| members.owners.add(it, id));
         members
             .by_id
             .insert(id, Member { from, network, owners, presence: presence.clone(), task: None });
@@ -184,7 +184,7 @@ impl Crowd {
     /// Closes one connection to make room for a new one. Returns false if there is none to close. Candidates are
     /// connections from addresses that pass `may_go`, if they have sent no request for `silent_for` (a shorter time,
     /// if they never sent one). With `also_served`, all connections from these addresses are candidates. Selects the
-    /// address with the most connections, and there the connection that has been idle longest. If most connections wait for a
+    /// network with the most connections, the address with most in it, and there the connection that has been idle longest. If most connections wait for a
     /// response, one of those goes first. Otherwise each new connection would replace the previous one before its request arrives.
     pub fn make_room(
         &self,
@@ -203,9 +203,10 @@ impl Crowd {
             all.take(considered)
         };
         let mut counts: BTreeMap<IpAddr, usize> = BTreeMap::new();
-        let mut served = 0;
+        let (mut of_networks, mut served) = (counts.clone(), 0);
         for (_, member) in some() {
             *counts.entry(member.from).or_default() += 1;
+            *of_networks.entry(member.network).or_default() += 1;
             served += usize::from(member.presence.is_served.load(Relaxed));
         }
         let are_most_served = 2 * served > members.by_id.len();
@@ -219,7 +220,7 @@ impl Crowd {
             };
             let is_silent = !is_served && since.saturating_add(may_be_silent_ms) <= now_ms;
             let is_meant = may_go(it.from) && it.task.is_some();
-            let crowd = Reverse(counts.get(&it.from).copied().unwrap_or(0));
+            let crowd = Reverse((of_networks.get(&it.network), counts.get(&it.from)));
             (is_meant && (also_served || is_silent)).then_some((
                 crowd,
                 is_served != are_most_served,
@@ -252,6 +253,15 @@ impl Crowd {
         });
         let spares_nodes = 2 * of_nodes.sum::<usize>() <= members.by_id.len();
         members.close_of_largest(fair, |_| true, |it| spares_nodes && is_node(it))
+    }
+
+    /// Like [`Crowd::make_room_for`], among the addresses of one IPv6 network. A data center may have all its machines in one.
+    pub fn make_room_among_neighbors(&self, address: IpAddr, network: IpAddr) -> bool {
+        let mut members = self.lock();
+        let fair = 2 * (members.owners.count(&Owner::Host { network, address }) + 1);
+        let is_neighbor =
+            |it: &Owner| matches!(it, Owner::Host { network: of, .. } if *of == network);
+        address != network && members.close_of_largest(fair, is_neighbor, |_| false)
     }
 
     /// Closes a connection of the ordinary user who has most at this address, or in this network. Behind a proxy or NAT, the new one may be that of a
@@ -313,6 +323,22 @@ mod tests {
         }
         let made = [1, 0, 0, 0].map(|it| crowd.make_room_among_users(address(it)));
         assert_eq!(made, [false, true, true, false]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn one_machine_gives_way_to_its_neighbors() {
+        let (crowd, mut places) = (Arc::new(Crowd::default()), Vec::new());
+        let address = |host| IpAddr::from([0xfd00, 0, 0, 0, 0, 0, 0, host]);
+        for host in [1, 2, 2, 2, 2, 2] {
+            crowd.join(address(host), address(0), |place| {
+                places.push(place);
+                tokio::spawn(std::future::pending::<()>()).abort_handle()
+            });
+        }
+        assert!(crowd.make_room(|_| true, Duration::ZERO, true));
+        let made = [2, 3, 3, 3].map(|it| crowd.make_room_among_neighbors(address(it), address(0)));
+        assert_eq!(made, [false, true, true, false]);
+        assert!(crowd.lock().by_id.contains_key(&places[0].id));
     }
 
     #[tokio::test(start_paused = true)]

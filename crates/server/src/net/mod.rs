@@ -235,7 +235,8 @@ impl ConnectionContext {
                 && self.crowd.make_room(is_stranger, Duration::ZERO, true))
                 || self.crowd.make_room(|it| !of_one || it == address, SILENT_MIN, false)
                 || (!of_one && self.crowd.make_room_for(network, |it| self.members.has(it)))
-                || self.crowd.make_room_among_users(if of_one { address } else { network });
+                || self.crowd.make_room_among_users(if of_one { address } else { network })
+                || (!of_one && self.crowd.make_room_among_neighbors(address, network));
             if !has_made_room {
                 return Err(limit);
             }

@@ -9,6 +9,8 @@ use std::net::IpAddr;
 pub enum Owner {
     /// An address, or the network of an IPv6 client.
     Network(IpAddr),
+    /// One address in the network of an IPv6 client. Many machines may share that.
+    Host { network: IpAddr, address: IpAddr },
     /// An authenticated principal, at any address.
     Principal(Str),
     /// A principal without the permission of the cluster's nodes, at one address or in one network.
