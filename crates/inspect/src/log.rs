@@ -7,7 +7,7 @@ use crate::replaced_log;
 use crate::snapshots::{self, SnapshotState};
 use crate::voters::{self, KRAFT_VERSION_MAX, VotersAt, voter_ids};
 use quorate_base::{Epoch, Offset, OffsetAndEpoch};
-use quorate_metadata::{Image, Replayer, load_values};
+use quorate_metadata::{Image, Replayer, is_removed_setting, load_values};
 use quorate_protocol::batch::{Batch, BatchErrorKind};
 use quorate_protocol::control::{ControlRecord, Voter, control_records};
 use quorate_storage::{BOOTSTRAP_SNAPSHOT_ID, EpochStart, FileDisk, has_kafka_run};
@@ -382,8 +382,8 @@ impl Scan<'_> {
         let difference = match &self.replay {
             Some(replay) if replay.at.offset == id.offset => {
                 let difference = replay.replayer.stable().diff(&image);
-                let first = difference.to_records().next().map(|(first, _)| first.name());
-                first.map(|first| (difference.to_records().take(1000).count(), first))
+                let mut all = difference.to_records().filter(|(it, _)| !is_removed_setting(it));
+                all.next().map(|(first, _)| (1 + all.take(999).count(), first.name()))
             }
             // The log starts here, or the log before it is damaged.
             None if is_wanted => {

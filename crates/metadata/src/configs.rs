@@ -62,6 +62,18 @@ pub fn may_delete_records(name: &str) -> bool {
         || name.starts_with("remote.")
 }
 
+/// Whether this record is about a setting of topics that Kafka 4.0 has removed. Kafka 4.3 leaves these out of its snapshots, and
+/// earlier releases keep them. So two correct copies of the metadata can differ in them.
+pub fn is_removed_setting(record: &MetadataRecord) -> bool {
+    const REMOVED: [&str; 3] = [
+        "message.downconversion.enable",
+        "message.format.version",
+        "message.timestamp.difference.max.ms",
+    ];
+    matches!(record, MetadataRecord::Config(it)
+        if it.resource_type == ConfigResourceKind::Topic.number() && REMOVED.contains(&it.name.as_str()))
+}
+
 /// A resource that has a configuration.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct ConfigResource {

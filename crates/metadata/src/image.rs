@@ -136,10 +136,11 @@ impl Image {
     }
 
     /// A number that is equal for images of equal content, calculated from the bytes of [`Image::to_records`]. It takes
-    /// as long as writing a snapshot.
+    /// as long as writing a snapshot. It leaves out the settings of [`crate::is_removed_setting`].
     pub fn content_hash(&self) -> u64 {
         let mut hash = 0xcbf2_9ce4_8422_2325_u64;
-        for (record, version) in self.to_records() {
+        for (record, version) in self.to_records().filter(|(it, _)| !crate::is_removed_setting(it))
+        {
             let bytes = record
                 .encode_framed(version)
                 .expect("a record made from an image can be written at the image's version");

@@ -34,7 +34,8 @@ pub use acls::{Acls, Patterns, StandardAcl};
 pub use client_quotas::{ClientQuotas, QuotaEntity};
 pub use cluster::{Broker, Cluster, ControllerRegistration, Listener};
 pub use configs::{
-    ConfigResource, ConfigResourceKind, Configs, config_bytes, config_record, may_delete_records,
+    ConfigResource, ConfigResourceKind, Configs, config_bytes, config_record, is_removed_setting,
+    may_delete_records,
 };
 pub use delegation_tokens::{DelegationToken, DelegationTokens};
 pub use diff::ImageDiff;

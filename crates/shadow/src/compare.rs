@@ -7,7 +7,7 @@ use crate::RecordKey;
 use bytes::Bytes;
 use quorate_base::OffsetAndEpoch;
 use quorate_config::table::is_hidden;
-use quorate_metadata::{ConfigResource, ConfigResourceKind, Image};
+use quorate_metadata::{ConfigResource, ConfigResourceKind, Image, is_removed_setting};
 use quorate_protocol::MetadataRecord;
 use quorate_protocol::control::Voter;
 use quorate_storage::{SnapshotReader, StorageError};
@@ -149,6 +149,7 @@ fn is_orphaned(record: &MetadataRecord, ours: &Image) -> bool {
 /// Whether this is a record without meaning that older releases write into snapshots.
 fn keeps_nothing(record: &MetadataRecord) -> bool {
     matches!(record, MetadataRecord::ZkMigrationState(_) | MetadataRecord::NoOp(_))
+        || is_removed_setting(record)
 }
 
 /// The version and the sorted voters, for the comparison. No recorded version means version 0.
@@ -207,6 +208,18 @@ pub(crate) fn without_secrets(mut record: MetadataRecord) -> MetadataRecord {
 mod tests {
     use super::*;
     use quorate_protocol::records::{ConfigRecord, UserScramCredentialRecord};
+
+    #[test]
+    fn setting_that_kafka_drops_is_no_difference() {
+        for (name, is_dropped) in [("message.format.version", true), ("retention.ms", false)] {
+            let topic = ConfigResource::topic("t");
+            let record = quorate_metadata::config_record(&topic, &name.into(), Some(&"1".into()));
+            let mut image = Image::empty();
+            image.apply(&record).unwrap();
+            assert_eq!(keeps_nothing(&record), is_dropped);
+            assert_eq!(image.content_hash() == Image::empty().content_hash(), is_dropped);
+        }
+    }
 
     #[test]
     fn a_report_holds_no_secrets() {
