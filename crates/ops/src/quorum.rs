@@ -196,8 +196,12 @@ impl ObservedQuorum {
 
     /// True for the leader, and for a follower that counts for a majority.
     pub fn is_caught_up(&self, replica: &Replica) -> bool {
+        // Kafka does not tell when it has started, so an older fetch may be that of its former process. No JVM restarts that fast.
+        let may_have_restarted = self.program(replica.key.id) == Program::Kafka
+            && !replica.fetched_within(FETCH_TIMEOUT);
         replica.key.id == self.leader_id
             || replica.is_caught_up(self.high_watermark, self.fetch_timeout())
+                && !may_have_restarted
     }
 
     /// The number of committed records that a replica lacks.
@@ -308,6 +312,21 @@ pub(crate) mod tests {
             controllers: BTreeMap::new(),
             reports: Reports::new(),
         }
+    }
+
+    #[test]
+    fn old_fetch_of_kafka_does_not_count_with_a_long_timeout() {
+        let counts = |program, ms_ago| {
+            let mut observed = quorum(&[(NodeId(1), Some(0)), (NodeId(2), Some(ms_ago))]);
+            let timeout = Setting { value: Some("15000".to_owned()), ..Default::default() };
+            let settings = [("controller.quorum.fetch.timeout.ms".to_owned(), timeout)].into();
+            let info = Ok(ControllerInfo { program, supported: BTreeMap::new(), settings });
+            let controller = Controller { address: String::new(), info };
+            observed.controllers = [1, 2].map(|id| (NodeId(id), controller.clone())).into();
+            observed.is_caught_up(&observed.voters[&NodeId(2)])
+        };
+        assert!(counts(Program::Kafka, 500) && counts(Program::Quorate, 9_000));
+        assert!(!counts(Program::Kafka, 9_000));
     }
 
     #[test]
