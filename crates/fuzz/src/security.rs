@@ -7,7 +7,7 @@ use quorate_security::sasl::{
     TokenSecret,
 };
 use quorate_security::settings::Jaas;
-use quorate_security::stores::{StoreKind, StoreSource, load_keys, load_trust};
+use quorate_security::stores::{Side, StoreKind, StoreSource, load_keys, load_trust};
 use quorate_security::{JwtRules, KeySet, Secret, dn};
 use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair};
@@ -29,7 +29,7 @@ pub fn stores(input: &[u8]) {
     file.write_all(content).expect("can be written");
     let password = password.map(Secret::new);
     let source = StoreSource::File { path: file.path().to_owned(), kind, password };
-    let _ = load_keys(&source, Some(&Secret::new("key-pw")));
+    let _ = load_keys(&source, Some(&Secret::new("key-pw")), Side::Server);
     let _ = load_trust(&source);
 }
 

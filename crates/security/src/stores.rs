@@ -27,12 +27,34 @@ pub struct StoreError {
     why: String,
 }
 
+/// The side of a connection that a key is for. A JKS or PKCS#12 store may have one for each.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Side {
+    /// It accepts the connection.
+    Server,
+    /// It opens the connection.
+    Client,
+}
+
+impl Side {
+    /// Lower for a better certificate. Java's PKIX manager also prefers one that allows this use, and then one that is valid now.
+    fn rank(self, leaf: Option<&[u8]>) -> (bool, bool) {
+        let Some(Ok((_, leaf))) = leaf.map(X509Certificate::from_der) else { return (true, true) };
+        let usage = leaf.extended_key_usage().ok().flatten().map(|it| it.value);
+        let is_allowed = usage.is_none_or(|it| {
+            it.any || if self == Side::Server { it.server_auth } else { it.client_auth }
+        });
+        (!is_allowed, !leaf.validity().is_valid())
+    }
+}
+
 /// Loads the private key and its certificate chain. `key_password` is that of the key, if it differs from the store's.
 pub fn load_keys(
     source: &StoreSource,
     key_password: Option<&Secret>,
+    side: Side,
 ) -> Result<KeyMaterial, StoreError> {
-    let mut found = read_keys(source, key_password)?;
+    let mut found = read_keys(source, key_password, side)?;
     if let (PrivateKeyDer::Pkcs8(key), Some(leaf)) = (&found.key, found.chain.first())
         && let Some(completed) = with_public_key(key.secret_pkcs8_der(), leaf)
     {
@@ -85,6 +107,7 @@ fn der(tag: u8, content: &[u8]) -> Option<Vec<u8>> {
 fn read_keys(
     source: &StoreSource,
     key_password: Option<&Secret>,
+    side: Side,
 ) -> Result<KeyMaterial, StoreError> {
     let fail = |why: String| StoreError { place: source.place(), why };
     match source {
@@ -103,9 +126,9 @@ fn read_keys(
                     pem_keys(&text, &text, key_password)
                 }
                 StoreKind::Jks if jks::is_jks(&bytes) => {
-                    jks_keys(&bytes, store_password, key_password.or(store_password))
+                    jks_keys(&bytes, store_password, key_password.or(store_password), side)
                 }
-                StoreKind::Jks | StoreKind::Pkcs12 => pkcs12_keys(&bytes, store_password),
+                StoreKind::Jks | StoreKind::Pkcs12 => pkcs12_keys(&bytes, store_password, side),
             }
             .map_err(fail)
         }
@@ -212,9 +235,14 @@ fn open_pkcs12(bytes: &[u8], password: Option<&Secret>) -> Result<KeyStore, Stri
         .map_err(|error| format!("it does not open as PKCS#12 with its password: {error}"))
 }
 
-fn pkcs12_keys(bytes: &[u8], password: Option<&Secret>) -> Result<KeyMaterial, String> {
+fn pkcs12_keys(bytes: &[u8], password: Option<&Secret>, side: Side) -> Result<KeyMaterial, String> {
     let store = open_pkcs12(bytes, password)?;
-    let (_, found) = store.private_key_chain().ok_or("it has no private key")?;
+    let keys = store.entries().filter_map(|(_, entry)| match entry {
+        KeyStoreEntry::PrivateKeyChain(it) => Some(it),
+        _ => None,
+    });
+    let found = keys.min_by_key(|it| side.rank(it.certs().first().map(|leaf| leaf.as_der())));
+    let found = found.ok_or("it has no private key")?;
     let chain: Vec<_> =
         found.certs().iter().map(|c| CertificateDer::from(c.as_der().to_vec())).collect();
     if chain.is_empty() {
@@ -247,18 +275,19 @@ fn jks_keys(
     bytes: &[u8],
     password: Option<&Secret>,
     key_password: Option<&Secret>,
+    side: Side,
 ) -> Result<KeyMaterial, String> {
     let entries = jks::read(bytes, password.map(Secret::reveal)).map_err(|e| e.to_string())?;
-    for entry in entries {
-        if let Entry::Key { wrapped, chain } = entry {
-            let password = key_password.ok_or("its key is encrypted: set ssl.key.password")?;
-            let key = jks::unwrap_key(&wrapped, password.reveal()).map_err(|e| e.to_string())?;
-            let chain = chain.into_iter().map(CertificateDer::from).collect();
-            let key = PrivatePkcs8KeyDer::from(key.to_vec()).into();
-            return Ok(KeyMaterial { chain, key });
-        }
-    }
-    Err("it has no private key".to_owned())
+    let keys = entries.into_iter().filter_map(|entry| match entry {
+        Entry::Key { wrapped, chain } => Some((wrapped, chain)),
+        Entry::Trusted(_) => None,
+    });
+    let found = keys.min_by_key(|(_, chain)| side.rank(chain.first().map(Vec::as_slice)));
+    let (wrapped, chain) = found.ok_or("it has no private key")?;
+    let password = key_password.ok_or("its key is encrypted: set ssl.key.password")?;
+    let key = jks::unwrap_key(&wrapped, password.reveal()).map_err(|e| e.to_string())?;
+    let chain = chain.into_iter().map(CertificateDer::from).collect();
+    Ok(KeyMaterial { chain, key: PrivatePkcs8KeyDer::from(key.to_vec()).into() })
 }
 
 fn jks_trust(
@@ -271,4 +300,29 @@ fn jks_trust(
         Entry::Key { chain, .. } => chain.into_iter().next(),
     };
     Ok(entries.into_iter().filter_map(certificate).map(CertificateDer::from).collect())
+}
+
+#[cfg(test)]
+#[test]
+fn each_side_takes_its_own_valid_key() {
+    use p12_keystore::{Certificate, PrivateKey, PrivateKeyChain};
+    use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
+    let mut store = KeyStore::new();
+    let all = [("a", ClientAuth, 2020), ("b", ServerAuth, 2090), ("c", ClientAuth, 2090)];
+    let [_, server, client] = all.map(|(alias, usage, year)| {
+        let (mut params, key) =
+            (rcgen::CertificateParams::default(), rcgen::KeyPair::generate().unwrap());
+        params.distinguished_name.push(rcgen::DnType::CommonName, alias);
+        (params.extended_key_usages, params.not_after) =
+            (vec![usage], rcgen::date_time_ymd(year, 1, 1));
+        let leaf = params.self_signed(&key).unwrap().der().clone();
+        let key = PrivateKey::from_der(&key.serialize_der()).unwrap();
+        let chain =
+            PrivateKeyChain::new(alias.as_bytes(), key, [Certificate::from_der(&leaf).unwrap()]);
+        store.add_entry(alias, KeyStoreEntry::PrivateKeyChain(chain));
+        leaf
+    });
+    let bytes = store.writer("").write().unwrap();
+    let leaf = |side| pkcs12_keys(&bytes, None, side).unwrap().chain.remove(0);
+    assert_eq!([Side::Server, Side::Client].map(leaf), [server, client]);
 }

@@ -3,7 +3,7 @@
 
 use crate::chains::{check_size, searched};
 use crate::settings::{ClientAuth, TlsSettings};
-use crate::stores::{StoreError, load_keys, load_trust};
+use crate::stores::{Side, StoreError, load_keys, load_trust};
 use crate::{dn, shorten};
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -79,8 +79,11 @@ pub struct Loaded<C> {
 /// The configuration for a listener. Reads the stores.
 pub fn server(settings: &TlsSettings) -> Result<Loaded<ServerConfig>, TlsError> {
     let provider = provider(settings)?;
-    let keys =
-        load_keys(settings.keys.as_ref().ok_or(TlsError::NoKeys)?, settings.key_password.as_ref())?;
+    let keys = load_keys(
+        settings.keys.as_ref().ok_or(TlsError::NoKeys)?,
+        settings.key_password.as_ref(),
+        Side::Server,
+    )?;
     let builder = ServerConfig::builder_with_provider(provider.clone())
         .with_protocol_versions(&versions(settings))?;
     let not_after_seconds = expires_seconds(&keys.chain, settings);
@@ -119,7 +122,7 @@ pub fn client(settings: &TlsSettings) -> Result<Loaded<ClientConfig>, TlsError> 
     let (mut config, not_after_seconds, subject) = match &settings.keys {
         None => (builder.with_no_client_auth(), None, None),
         Some(source) => {
-            let keys = load_keys(source, settings.key_password.as_ref())?;
+            let keys = load_keys(source, settings.key_password.as_ref(), Side::Client)?;
             let (ends, subject) = (expires_seconds(&keys.chain, settings), subject(&keys.chain));
             (builder.with_client_auth_cert(keys.chain, keys.key)?, ends, subject)
         }

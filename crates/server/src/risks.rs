@@ -14,7 +14,7 @@ use quorate_controller::{AuthorizerConfig, Principal, controllers_are_denied};
 use quorate_metadata::{Acls, Image};
 use quorate_security::kerberos::TicketSource;
 use quorate_security::outgoing::{ClientSecurity, OutgoingSettings};
-use quorate_security::stores::{KeyMaterial, StoreSource, load_keys};
+use quorate_security::stores::{KeyMaterial, Side, StoreSource, load_keys};
 use quorate_security::{dn, tls};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -256,8 +256,10 @@ impl Risks {
 /// left out.
 pub fn first_certificate_expires(config: &ServerConfig) -> Option<i64> {
     let listeners = config.security.listeners.values().filter_map(|it| it.tls.as_ref());
-    let all = listeners.chain(&config.security.outgoing.tls);
-    all.filter_map(|it| tls::expires_seconds(&keys(it)?.chain, it)).min()
+    let all = listeners
+        .map(|it| (it, Side::Server))
+        .chain(config.security.outgoing.tls.iter().map(|it| (it, Side::Client)));
+    all.filter_map(|(it, side)| tls::expires_seconds(&keys(it, side)?.chain, it)).min()
 }
 
 /// The dynamic settings that could name the stores of the listeners, each with the value that the file gives it.
@@ -315,8 +317,8 @@ fn shared_settings(config: &ServerConfig) -> BTreeMap<String, String> {
     all.into_iter().map(|(subject, it)| (subject.to_owned(), it)).collect()
 }
 
-fn keys(tls: &TlsSettings) -> Option<KeyMaterial> {
-    load_keys(tls.keys.as_ref()?, tls.key_password.as_ref()).ok()
+fn keys(tls: &TlsSettings, side: Side) -> Option<KeyMaterial> {
+    load_keys(tls.keys.as_ref()?, tls.key_password.as_ref(), side).ok()
 }
 
 /// The user that a controller with the same file would see. It is not known for tokens.
@@ -329,7 +331,7 @@ pub(crate) fn own_user(config: &ServerConfig) -> Option<Principal> {
         return own_login(outgoing).map(|it| it.user);
     }
     let Some(user_of) = certificate_user(config) else { return Some(Principal::anonymous()) };
-    user_of(&dn::subject_of(keys(outgoing.tls.as_ref()?)?.chain.first()?)?)
+    user_of(&dn::subject_of(keys(outgoing.tls.as_ref()?, Side::Client)?.chain.first()?)?)
 }
 
 /// Finds the user for the subject of a certificate, if controllers log in with certificates.

@@ -1,8 +1,8 @@
-//! Finds the PEM key stores that Quorate reads, and Kafka does not. Source: Kafka 4.3 on Java 17, with RSA keys.
+//! Finds the stores and cipher suites that Quorate accepts, and Kafka does not. Source: Kafka 4.3 on Java 17, with RSA keys.
 
 use quorate_config::ServerConfig;
 use quorate_config::connection::TlsSettings;
-use quorate_security::stores::{StoreKind, StoreSource, load_keys};
+use quorate_security::stores::{Side, StoreKind, StoreSource, load_keys};
 
 /// The reason and the remedy for each such listener. A file that this machine cannot read is not checked.
 pub fn unreadable_for_kafka(config: &ServerConfig) -> Vec<String> {
@@ -18,6 +18,11 @@ fn obstacle(tls: &TlsSettings) -> Option<&'static str> {
     {
         return Some("it allows no ssl.truststore.password for PEM. Remove that setting");
     }
+    if tls.cipher_suites.iter().any(|it| !it.starts_with("TLS_") && !it.starts_with("SSL_")) {
+        return Some(
+            "ssl.cipher.suites has a name that Java does not know. Its names begin with TLS_",
+        );
+    }
     let source = tls.keys.as_ref()?;
     let pem = match source {
         StoreSource::File { kind: StoreKind::Pem, password: Some(_), .. } => {
@@ -26,7 +31,17 @@ fn obstacle(tls: &TlsSettings) -> Option<&'static str> {
         StoreSource::File { kind: StoreKind::Pem, path, .. } => {
             String::from_utf8_lossy(&quorate_security::files::read(path).ok()?).into_owned()
         }
-        StoreSource::File { .. } => return None,
+        StoreSource::File { password: None, .. } => {
+            return Some("it needs ssl.keystore.password. Give the store a password");
+        }
+        StoreSource::File { password: Some(password), .. } => {
+            // Quorate opens the key of a PKCS12 store with the store's password.
+            let is_stale =
+                tls.key_password.as_ref().is_some_and(|it| it.reveal() != password.reveal())
+                    && load_keys(source, None, Side::Server).is_ok();
+            return is_stale
+                .then_some("ssl.key.password does not open the key. Remove that setting");
+        }
         StoreSource::Inline { key, .. } => key.as_ref()?.reveal().to_owned(),
     };
     if pem.contains("BEGIN RSA PRIVATE KEY") || pem.contains("BEGIN EC PRIVATE KEY") {
@@ -38,7 +53,7 @@ fn obstacle(tls: &TlsSettings) -> Option<&'static str> {
         return Some("with ssl.key.password, it expects an encrypted key. Remove that setting");
     }
     let has_pbes2 = pem.contains("BEGIN ENCRYPTED PRIVATE KEY")
-        && load_keys(source, tls.key_password.as_ref()).is_ok();
+        && load_keys(source, tls.key_password.as_ref(), Side::Server).is_ok();
     has_pbes2.then_some("on Java 17, it cannot decrypt this kind of key (PBES2). Use a PKCS12 store, which works with both")
 }
 
@@ -63,5 +78,23 @@ fn keys_that_only_quorate_reads_are_named() {
     assert!(of("RSA PRIVATE KEY", ("", "")).is_some_and(|it| it.contains("PKCS#8")));
     for password in ["ssl.keystore.password", "ssl.key.password", "ssl.truststore.password"] {
         assert!(of("PRIVATE KEY", (password, "x")).is_some_and(|it| it.contains(password)));
+    }
+}
+
+#[cfg(test)]
+#[test]
+fn passwords_and_suites_that_only_quorate_accepts_are_named() {
+    let of = |more: &[(&str, &str)]| {
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../security/tests/fixtures/keys.p12");
+        let settings = [&[("ssl.keystore.location", path)], more].concat();
+        let get = |key: &str| settings.iter().find(|it| it.0 == key).map(|it| it.1.to_owned());
+        obstacle(&TlsSettings::read(&get, &mut Vec::new())).unwrap_or_default()
+    };
+    let password = ("ssl.keystore.password", "store-pw");
+    assert_eq!(of(&[password, ("ssl.key.password", "store-pw")]), "");
+    assert!(of(&[]).contains(password.0));
+    for wrong in [("ssl.key.password", "old"), ("ssl.cipher.suites", "ECDHE-RSA-AES256-GCM-SHA384")]
+    {
+        assert!(of(&[password, wrong]).contains(wrong.0));
     }
 }

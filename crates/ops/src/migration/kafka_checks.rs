@@ -205,6 +205,15 @@ pub(super) fn check(
     for why in kafka_values::obstacles(properties) {
         findings.add(Refusal, subject, format!("Kafka would not start: {why}"));
     }
+    if protocol.trim().to_uppercase().ends_with("SSL") {
+        for key in kafka_values::misspelled_store_types(properties) {
+            findings.add(
+                Refusal,
+                subject,
+                format!("Kafka would not start: write {key}=PEM in capital letters"),
+            );
+        }
+    }
     let Some(file) = file else { return };
     file.unreadable_for_kafka.iter().for_each(|it| findings.add(Refusal, subject, it));
     for (listener, security) in file.config.iter().flat_map(|it| &it.security.listeners) {
@@ -272,6 +281,17 @@ mod tests {
         let found = checked(&format!("{SASL}{scram}"));
         assert!(found.refuses() && found.text().contains("KAFKA-15513"), "{found:?}");
         assert_eq!(checked(scram).0, []);
+    }
+
+    #[test]
+    fn type_of_a_store_needs_capital_letters() {
+        let is_named = |protocol, kind| {
+            let text = format!(
+                "listener.security.protocol.map=CONTROLLER:{protocol}\nssl.truststore.type={kind}"
+            );
+            checked(&text).text().contains("capital letters")
+        };
+        assert!(is_named("SSL", "pem") && !is_named("SSL", "PEM") && !is_named("PLAINTEXT", "pem"));
     }
 
     #[test]

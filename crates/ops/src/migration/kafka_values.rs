@@ -23,6 +23,16 @@ pub(super) fn obstacles(properties: &Properties) -> Vec<String> {
     found
 }
 
+/// The settings with a type of store that Kafka reads only in capital letters. They matter only with TLS.
+pub(super) fn misspelled_store_types(properties: &Properties) -> Vec<&str> {
+    let is_wrong = |it: &&Property| {
+        let value = it.value.trim();
+        it.key.ends_with("store.type") && value.eq_ignore_ascii_case("PEM") && value != "PEM"
+    };
+    let keys = properties.iter().filter(is_wrong).map(|it| it.key.as_str());
+    keys.filter(|it| !it.starts_with("zookeeper.") && is_used(properties, it)).collect()
+}
+
 /// A file that is shared with brokers has settings that a controller never looks at.
 fn is_used(properties: &Properties, key: &str) -> bool {
     match key.strip_prefix("listener.name.").and_then(|it| it.split_once('.')) {

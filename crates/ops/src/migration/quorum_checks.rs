@@ -51,7 +51,8 @@ pub(super) fn check(
         findings.add(
             Note,
             QUORUM,
-            format!("its feature levels need Kafka {release} or a later release"),
+            format!("its feature levels need Kafka {release} or a later release. If a level was lowered after a node's newest snapshot, that \
+                 Kafka must know the higher level too"),
         );
     } else {
         findings.add(
