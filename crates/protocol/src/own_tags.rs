@@ -30,6 +30,8 @@ pub const RECEIVING: u32 = 20_488;
 pub const CURRENT_LIST: u32 = 20_489;
 /// In a DescribeQuorum response, without content: nobody has used this log since it was recovered or restored.
 pub const UNUSED: u32 = 20_490;
+/// In the fetch of an observer, without content: it has not caught up since its disk was new, and would not vote.
+pub const CATCHING_UP: u32 = 20_491;
 
 /// All of these. The fuzzer sends each one.
-pub const ALL: RangeInclusive<u32> = VOTER_DIRECTORIES..=UNUSED;
+pub const ALL: RangeInclusive<u32> = VOTER_DIRECTORIES..=CATCHING_UP;

@@ -15,6 +15,7 @@ use quorate_protocol::messages::fetch_response::{
     SnapshotId,
 };
 use quorate_protocol::messages::{FetchRequest, FetchResponse};
+use quorate_protocol::own_tags::CATCHING_UP;
 use quorate_protocol::{AnyResponse, ErrorCode};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -96,6 +97,8 @@ struct FetchParams {
     pass: Option<Pass>,
     /// A voter without a pass asks whether it needs one.
     without_pass: Option<NodeId>,
+    /// An observer says that it would not vote yet.
+    is_catching_up: bool,
     epoch: i32,
     offset: Offset,
     last_epoch: i32,
@@ -140,6 +143,7 @@ impl AsLeader<'_> {
             pass: Pass::read(&partition.unknown_tags),
             without_pass: voter_without_pass(&partition.unknown_tags)
                 .filter(|id| self.passes.is_offered(*id)),
+            is_catching_up: partition.unknown_tags.iter().any(|(tag, _)| tag == CATCHING_UP),
             epoch: partition.current_leader_epoch,
             offset: partition.fetch_offset,
             last_epoch: partition.last_fetched_epoch,
@@ -177,7 +181,13 @@ impl AsLeader<'_> {
                     decision = Decision::Diverging(OffsetAndEpoch { offset, epoch });
                 }
                 Decision::Records | Decision::Nothing => {
-                    self.note_fetch(cx, replica, requested.pass, requested.offset);
+                    self.note_fetch(
+                        cx,
+                        replica,
+                        requested.pass,
+                        requested.offset,
+                        requested.is_catching_up,
+                    );
                     // That may have moved the high watermark, or ended this leader's term.
                     decision = self.decide_fetch(&requested);
                 }

@@ -111,7 +111,7 @@ impl Raft {
                 .high_watermark
                 .filter(|_| !self.was_recovered_since(from.epoch))
                 .unwrap_or(-1),
-            unknown_tags: self.pass_for_fetch(replica_id.is_some()),
+            unknown_tags: self.add_catching_up(self.pass_for_fetch(replica_id.is_some())),
         };
         PeerRequest::Fetch(FetchRequest {
             cluster_id: Some(self.config.cluster_id.as_str().into()),

@@ -148,7 +148,7 @@ impl AsLeader<'_> {
         }
         let key = ReplicaKey { id, directory_id };
         match claim.and_then(|claim| claim.end) {
-            Some(end) => self.note_fetch(cx, key, None, end),
+            Some(end) => self.note_fetch(cx, key, None, end, false),
             None => self.note_contact(cx, key, None),
         }
     }

@@ -383,6 +383,7 @@ impl AsLeader<'_> {
         key: ReplicaKey,
         pass: Option<Pass>,
         fetch_offset: Offset,
+        is_catching_up: bool,
     ) {
         let leader_end = self.log.end().offset;
         let is_voter = self.voters().contains(key) && key.id != self.config.node_id;
@@ -404,7 +405,9 @@ impl AsLeader<'_> {
             state.observers.fetches(key, now, joining)
         };
         progress.fetched(cx, key, fetch_offset, leader_end);
-        self.note_fetch_for_change(cx, key, fetch_offset);
+        if !is_catching_up {
+            self.note_fetch_for_change(cx, key, fetch_offset);
+        }
         if is_voter {
             self.advance_leader_high_watermark(cx);
             self.poll_pending_transfer(cx);

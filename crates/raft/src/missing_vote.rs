@@ -6,7 +6,10 @@
 
 use crate::raft::Raft;
 use crate::role::RoleState;
+use bytes::Bytes;
 use quorate_base::{NodeId, Offset, Uuid};
+use quorate_protocol::UnknownTags;
+use quorate_protocol::own_tags::CATCHING_UP;
 
 /// Why a controller that the quorum counts as a voter does not vote.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -29,6 +32,15 @@ pub enum MissingVote {
 }
 
 impl Raft {
+    /// Adds to the tagged fields of a fetch. A leader cannot see whether its responses arrive, and must not add a voter that
+    /// would not vote. With two voters, the next loss of the leader would stop the quorum for good.
+    pub(crate) fn add_catching_up(&self, mut tags: UnknownTags) -> UnknownTags {
+        if self.recovery_due.is_some() && !self.is_voter() {
+            tags.insert(CATCHING_UP, Bytes::new());
+        }
+        tags
+    }
+
     /// Why this controller does not vote although the quorum counts it as a voter. `None` if it votes, or if the quorum
     /// does not count it.
     pub fn missing_vote(&self) -> Option<MissingVote> {

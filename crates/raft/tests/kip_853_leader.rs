@@ -8,6 +8,7 @@ use quorate_protocol::messages::{
     AddRaftVoterRequest, ApiVersionsResponse, RemoveRaftVoterRequest, UpdateRaftVoterRequest,
     api_versions_response as versions,
 };
+use quorate_protocol::own_tags::CATCHING_UP;
 use quorate_raft::VoterSet;
 
 /// Node 1 leads epoch 5 of a dynamic quorum. Its log, including its first record, is synced on its own disk.
@@ -140,6 +141,22 @@ fn new_voter_must_catch_up_after_the_request() {
     assert_eq!(leader.raft.voters().len(), 2);
     leader.fetched(4, end + 1);
     assert_eq!(leader.raft.voters().len(), 3);
+}
+
+#[test]
+fn new_voter_that_would_not_vote_is_not_added() {
+    let mut leader = committed(&[NodeId(1)]);
+    let (end, epoch) = (leader.raft.log_end().offset, leader.raft.epoch());
+    request_to_add_4(&mut leader);
+    let mut fetch = fetch_by(key(4), epoch, end, epoch);
+    fetch.topics[0].partitions[0].unknown_tags.insert(CATCHING_UP, Default::default());
+    for _ in 0..3 {
+        leader.ask(18, PeerRequest::Fetch(fetch.clone()));
+    }
+    assert_eq!(leader.raft.voters().len(), 1);
+    leader.fetched(4, end);
+    leader.fetched(4, end);
+    assert_eq!(leader.raft.voters().len(), 2);
 }
 
 /// Kafka ends such a change at once.

@@ -145,3 +145,14 @@ fn static_voter_with_one_uncommitted_record_counts_as_empty() {
 fn guessed_recovery_in_a_low_epoch_replaces_no_log() {
     assert_passes_with_mistakes(1_347_649);
 }
+
+/// The second voter has only a snapshot, the responses to its fetches are lost, and then the leader is cut off.
+#[test]
+fn added_voter_is_able_to_vote() {
+    assert_passes_with_mistakes(1_506_429);
+}
+
+#[test]
+fn two_quorums_may_begin_with_the_same_batch() {
+    assert_passes_with_mistakes(1_505_895);
+}

@@ -89,7 +89,10 @@ impl Quorums {
             Action::AppendLog(append) => Some(Entry::of(append)),
             _ => None,
         });
+        // Two leaders with one id write the same first batch if they win in the same millisecond.
+        let leads = hosts[&id].process.as_ref().is_some_and(|it| it.node.raft().is_leader());
         if self.all.len() > 1
+            && !leads
             && let Some(entry) = first
             && self.of(id).holds_nothing(id)
             && !self.of(id).log_matching.knows(&entry)
