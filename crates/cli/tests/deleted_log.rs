@@ -417,3 +417,12 @@ fn renamed_directory_leaves_no_clone() {
         assert!(node.start().ready.contains("role leader"));
     }
 }
+
+#[test]
+fn deleted_lock_is_taken_again() {
+    let it = crate::support::running::alone(&[]);
+    let lock = it.node.dir().join(quorate_storage::LOCK);
+    fs::remove_file(&lock).unwrap();
+    let holder = wait_for("it is locked", || quorate_storage::lock_holder(&lock).unwrap());
+    assert_eq!(holder, format!("process {}", it.server.pid()));
+}

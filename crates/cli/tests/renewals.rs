@@ -157,6 +157,22 @@ fn deleted_store_of_a_migration_prevents_a_restart() {
         .assert_out(3, "trust.pem");
 }
 
+#[test]
+fn new_settings_for_zookeepers_store_allow_a_restart() {
+    let (old, new) = (Authority::new(), Authority::new());
+    let it = alone(&[&migration_with(&old, "")]);
+    let await_code = |code| {
+        let ask =
+            || quorate(&["quorum", "-b", &it.address, "safe-to-stop", "1", "--accept-outage"]);
+        wait_for("the answer changes", || (ask().exit_code == code).then_some(()));
+    };
+    std::fs::remove_file(old.path("trust.pem")).unwrap();
+    await_code(3);
+    let text = std::fs::read_to_string(it.node.file()).unwrap();
+    std::fs::write(it.node.file(), text + &migration_with(&new, "")).unwrap();
+    await_code(0);
+}
+
 fn migration_with(authority: &Authority, setting: &str) -> String {
     format!(
         "zookeeper.metadata.migration.enable=true\nzookeeper.connect=127.0.0.1:1\ninter.broker.listener.name=PLAINTEXT\n\

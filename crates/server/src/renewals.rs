@@ -20,13 +20,15 @@ use std::time::Instant;
 use tokio::sync::watch;
 
 /// Where the next start of this node finds its settings.
+#[derive(Clone)]
 pub(crate) struct SettingsFile {
     pub path: PathBuf,
     pub overrides: Vec<String>,
 }
 
 impl SettingsFile {
-    fn read(&self) -> Option<ServerConfig> {
+    /// `None` if the next start would refuse it.
+    pub(crate) fn read(&self) -> Option<ServerConfig> {
         let properties = read_settings(&self.path, &self.overrides).ok()?;
         let combined = combined::split(&properties).ok()?;
         ServerConfig::from_properties(combined.as_ref().map_or(&properties, |it| &it.controller))

@@ -7,6 +7,7 @@ use crate::driver::clock::{Clock, wall_ms};
 use crate::driver::core::{self, CoreTools, PublishedImage, exit};
 use crate::driver::deletions::DeletesLater;
 use crate::driver::disk::DiskThread;
+use crate::driver::kept_lock::KeptLock;
 use crate::driver::meter::CoreView;
 use crate::driver::queue::{CoreQueue, QuorumRole, core_queue};
 use crate::driver::replay::ReplayThread;
@@ -312,7 +313,7 @@ struct Server {
     votes: VoteThread,
     audit: Arc<Audit>,
     observations: ObservationsWriter,
-    lock: Box<dyn quorate_storage::DiskLock>,
+    lock: KeptLock,
     listeners: String,
 }
 
@@ -406,7 +407,7 @@ impl Server {
         renewals::expect_permissions(config, &security, image_seen.clone());
         let risks = Arc::new(Risks::of(config, security.outgoing.clone()));
         state.knows_risks(risks.clone());
-        renewals::watch_certificates(security.clone(), telemetry.clone(), settings)?;
+        renewals::watch_certificates(security.clone(), telemetry.clone(), settings.clone())?;
         runtimes.http.spawn(risks.keep_reporting(state.clone()));
         let NodeDir { log, reader, snapshots, votes, committed_store, lock, .. } = dir;
         let (disk, disk_thread) =
@@ -452,7 +453,7 @@ impl Server {
         if let Some(migration) = &config.zk_migration {
             let (core, views) = (queue.clone(), reads_seen.clone());
             let node = NodeAccess { clock, core, log: reader, telemetry: telemetry.clone(), views };
-            zk_migration::start(migration, &node_config.controller, config, node)?;
+            zk_migration::start(migration, &node_config.controller, config, settings, node)?;
         }
         let votes = VoteThread::start(VoteFiles(votes), queue.clone(), telemetry.clone())?;
         let tools = CoreTools {
@@ -511,7 +512,7 @@ impl Server {
             votes,
             audit,
             observations,
-            lock,
+            lock: KeptLock::start(lock)?,
             listeners: listeners.join(","),
         })
     }

@@ -71,7 +71,13 @@ pub trait DiskFile: Send + Sync + fmt::Debug {
 }
 
 /// A locked file. Dropping the value unlocks it.
-pub trait DiskLock: Send + Sync + fmt::Debug {}
+pub trait DiskLock: Send + Sync + fmt::Debug {
+    /// Creates and locks the file again if somebody has deleted it. Returns its path if it did. Fails with
+    /// [`StorageError::Locked`] if another process was faster.
+    fn renew(&mut self) -> Result<Option<PathBuf>, StorageError> {
+        Ok(None)
+    }
+}
 
 /// Reads `count` bytes at `position`, fewer at the end of the file.
 pub(crate) fn read_at(file: &dyn DiskFile, position: u64, count: usize) -> io::Result<Bytes> {

@@ -181,11 +181,40 @@ static HELD_BY_THIS_PROCESS: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new
 #[derive(Debug)]
 struct FileLock {
     path: PathBuf,
-    _file: File,
-    _directory: File,
+    file: File,
+    directory: File,
 }
 
-impl DiskLock for FileLock {}
+impl DiskLock for FileLock {
+    fn renew(&mut self) -> Result<Option<PathBuf>, StorageError> {
+        let is_at = |file: &File, path: &Path| match (file.metadata(), fs::metadata(path)) {
+            (Ok(open), Ok(named)) => Ok((open.dev(), open.ino()) == (named.dev(), named.ino())),
+            (_, Err(error)) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+            (Err(error), _) | (_, Err(error)) => Err(error).at("check", path),
+        };
+        // A directory that was moved, unmounted or emptied gets no new file.
+        let is_in_use = is_at(&self.directory, &self.path.with_file_name(""))?
+            && self.path.with_file_name(META_PROPERTIES).exists();
+        if !is_in_use || is_at(&self.file, &self.path)? {
+            return Ok(None);
+        }
+        self.file = lock_file(&self.path)?;
+        Ok(Some(self.path.clone()))
+    }
+}
+
+/// Creates the file if it is missing.
+fn lock_file(path: &Path) -> Result<File, StorageError> {
+    let mut options = OpenOptions::new();
+    options.read(true).write(true).create(true).truncate(false);
+    let file = options.open(path).at("open", path)?;
+    give_to_owner(path).at("change the owner of", path)?;
+    match fcntl(&file, FcntlArg::F_SETLK(&whole_file())) {
+        Ok(_) => Ok(file),
+        Err(Errno::EACCES | Errno::EAGAIN) => Err(taken(path.to_owned(), &file)),
+        Err(errno) => Err(io::Error::from(errno)).at("lock", path),
+    }
+}
 
 impl FileLock {
     fn take(path: &Path) -> Result<FileLock, StorageError> {
@@ -196,15 +225,7 @@ impl FileLock {
         if held.contains(&path) {
             return Err(StorageError::Locked { lock: path, holder: "this process".to_owned() });
         }
-        let mut options = OpenOptions::new();
-        options.read(true).write(true).create(true).truncate(false);
-        let file = options.open(&path).at("open", &path)?;
-        give_to_owner(&path).at("change the owner of", &path)?;
-        match fcntl(&file, FcntlArg::F_SETLK(&whole_file())) {
-            Ok(_) => {}
-            Err(Errno::EACCES | Errno::EAGAIN) => return Err(taken(path, &file)),
-            Err(errno) => return Err(io::Error::from(errno)).at("lock", &path),
-        }
+        let file = lock_file(&path)?;
         // Somebody may have deleted the lock file of a running process. Its lock on the directory remains.
         let directory = File::open(parent).at("open", parent)?;
         if stays_locked(&directory) {
@@ -213,7 +234,7 @@ impl FileLock {
             return Err(StorageError::Locked { lock: parent.to_owned(), holder });
         }
         held.insert(path.clone());
-        Ok(FileLock { path, _file: file, _directory: directory })
+        Ok(FileLock { path, file, directory })
     }
 }
 

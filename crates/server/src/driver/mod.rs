@@ -7,6 +7,7 @@ pub(crate) mod deletions;
 pub mod disk;
 mod file_check;
 mod free_space;
+pub(crate) mod kept_lock;
 pub mod lanes;
 mod marks;
 pub mod meter;

@@ -13,7 +13,7 @@ use crate::driver::clock::Clock;
 use crate::driver::core::exit;
 use crate::driver::queue::CoreQueue;
 use crate::random;
-use crate::renewals::reload_regularly;
+use crate::renewals::{SettingsFile, reload_regularly};
 use crate::run::StartError;
 use crate::telemetry::Telemetry;
 use brokers::BrokerConnections;
@@ -47,12 +47,13 @@ pub(crate) fn start(
     config: &ZkMigrationConfig,
     controller: &ControllerConfig,
     server: &ServerConfig,
+    file: SettingsFile,
     node: NodeAccess,
 ) -> Result<(), StartError> {
     let wrong = |why: String| ConfigError::Problems(vec![Problem(why)]);
     Access::check_settings(&config.properties).map_err(wrong)?;
     let (security, access) = load_logins(config).map_err(StartError::MigrationFile)?;
-    watch_files(config.clone(), node.telemetry.clone(), node.clock)?;
+    watch_files(config.clone(), file, node.telemetry.clone(), node.clock)?;
     let settings = DriverConfig {
         node_id: controller.node_id,
         cluster_id: controller.cluster_id.to_string(),
@@ -84,27 +85,35 @@ pub fn load_logins(config: &ZkMigrationConfig) -> Result<(ClientSecurity, Access
 
 /// Reports files that the next start could not use, and when their certificates expire. An open session hides both.
 fn watch_files(
-    mut config: ZkMigrationConfig,
+    config: ZkMigrationConfig,
+    file: SettingsFile,
     telemetry: Arc<Telemetry>,
     clock: Clock,
 ) -> io::Result<()> {
-    // Loading a login would call its issuer.
-    config.broker_security.sasl = None;
     reload_regularly(move || {
-        let checked = load_logins(&config).and_then(|(brokers, zookeeper)| {
-            let of_brokers = brokers.tls.as_ref().and_then(|it| it.ends());
-            let ends = [of_brokers, zookeeper.certificate_ends()];
-            telemetry.certificates.set_of_migration(ends.into_iter().flatten().min());
-            let now_ms = clock.now().wall_ms;
-            check_expiry("ZooKeeper", zookeeper.certificate_ends(), now_ms)?;
-            check_expiry(
-                &format!("listener {} of the brokers", config.broker_listener),
-                of_brokers,
-                now_ms,
-            )
+        let check = |config| check_files(config, &telemetry, clock.now().wall_ms);
+        // A store with a new password cannot be loaded now, but the next start reads the password too.
+        let checked = check(config.clone()).or_else(|why| match file.read() {
+            Some(next) => next.zk_migration.map_or(Ok(()), check),
+            None => Err(why),
         });
         telemetry.unusable_migration_file.send_replace(checked.err());
     })
+}
+
+fn check_files(
+    mut config: ZkMigrationConfig,
+    telemetry: &Telemetry,
+    now_ms: i64,
+) -> Result<(), String> {
+    // Loading a login would call its issuer.
+    config.broker_security.sasl = None;
+    let (brokers, zookeeper) = load_logins(&config)?;
+    let of_brokers = brokers.tls.as_ref().and_then(|it| it.ends());
+    let ends = [of_brokers, zookeeper.certificate_ends()];
+    telemetry.certificates.set_of_migration(ends.into_iter().flatten().min());
+    check_expiry("ZooKeeper", zookeeper.certificate_ends(), now_ms)?;
+    check_expiry(&format!("listener {} of the brokers", config.broker_listener), of_brokers, now_ms)
 }
 
 /// `ends` is in seconds since 1970.
