@@ -49,6 +49,7 @@ impl SharedLoad {
         let (is_predictive, later) = (settings.is_predictive, settings.measure_interval);
         let store = (keeps_history || is_predictive).then(|| HistoryStore::start(settings));
         std::thread::spawn(move || {
+            let _exits = ExitOnPanic;
             let start = Instant::now();
             let mut history = LoadHistory::default();
             for interval in
@@ -99,6 +100,17 @@ impl SharedLoad {
     /// The cluster and its load, for the REST API.
     pub fn observations(&self) -> Observations {
         self.observations.clone()
+    }
+}
+
+/// A balancer that no longer measures would look healthy, and notice no failed broker. Its parent starts another one.
+struct ExitOnPanic;
+
+impl Drop for ExitOnPanic {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            std::process::exit(1);
+        }
     }
 }
 

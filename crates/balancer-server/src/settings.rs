@@ -113,7 +113,8 @@ impl Settings {
     /// Reads a file, and settings as `key=value` that replace those in it. The error has one line per problem.
     pub fn read(file: &Path, overrides: &[String]) -> Result<Settings, String> {
         let name = file.display().to_string();
-        let bytes = std::fs::read(file).map_err(|why| format!("cannot read {name}: {why}"))?;
+        let bytes = quorate_security::files::read(file)
+            .map_err(|why| format!("cannot read {name}: {why}"))?;
         let mut properties = Properties::parse(&bytes, &name).map_err(|error| error.to_string())?;
         for text in overrides {
             properties.override_with(text).map_err(|error| error.to_string())?;

@@ -52,7 +52,11 @@ fn first_of<A: Clone + Send + 'static, T: Send + 'static, E: Send + 'static>(
             let (request, address, sender, index) =
                 (request.clone(), address.clone(), sender.clone(), started);
             // An abandoned request continues until its own timeout, and its result is dropped.
-            std::thread::spawn(move || sender.send((index, request(&address))));
+            let ask = move || drop(sender.send((index, request(&address))));
+            // At the system's limit for threads, the addresses take turns.
+            if std::thread::Builder::new().spawn(ask.clone()).is_err() {
+                ask();
+            }
             started += 1;
         }
         let patience = if started < addresses.len() { HEAD_START } else { Duration::MAX };

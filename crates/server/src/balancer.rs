@@ -83,6 +83,11 @@ impl BrokerAccess {
     }
 }
 
+/// A broker chooses its host. One that breaks the list of servers would keep the balancer from starting.
+fn fits_command_line(host: &str) -> bool {
+    (1..=255).contains(&host.len()) && host.chars().all(|it| it.is_ascii_graphic() && it != ',')
+}
+
 fn address(listener: &Listener) -> String {
     quorate_client::host_port(listener.host.as_str(), listener.port)
 }
@@ -117,6 +122,7 @@ pub fn broker_access(image: &Image, listener: Option<&str>) -> Result<BrokerAcce
     };
     let listeners = running.iter().flat_map(|it| &it.listeners).filter(is_meant);
     let usable = listeners.filter(|it| it.security_protocol == protocol.number());
+    let usable = usable.filter(|it| fits_command_line(&it.host));
     let servers: Vec<_> = usable.take(SERVERS_MAX).map(address).collect();
     if servers.is_empty() {
         return Err(format!(
@@ -338,6 +344,23 @@ mod tests {
         register(&mut image, NodeId(1), Protocol::Plaintext, false);
         let listener = image.cluster.broker(NodeId(1)).expect("registered").listeners[0].clone();
         assert_eq!(address(&Listener { host: "::1".into(), ..listener }), "[::1]:9092");
+    }
+
+    #[test]
+    fn host_that_breaks_the_command_line_is_left_out() {
+        let mut image = Image::empty();
+        register(&mut image, NodeId(1), Protocol::Plaintext, false);
+        for (broker_id, host) in [(2, "a\0b"), (3, "a,b"), (4, "")] {
+            let end_points = vec![BrokerEndpoint {
+                name: "INTERNAL".into(),
+                host: host.into(),
+                ..Default::default()
+            }];
+            let record =
+                RegisterBrokerRecord { broker_id, fenced: false, end_points, ..Default::default() };
+            image.apply(&record.into()).expect("applies");
+        }
+        assert_eq!(broker_access(&image, None).expect("a listener").servers, ["broker-1:9092"]);
     }
 
     #[test]

@@ -20,6 +20,9 @@ const REPORTED_SINCE_MS: i64 = 150_000;
 const READING: Duration = Duration::from_secs(5);
 /// The metric of the JVM's exporters: the total CPU time of the process.
 const EXPORTED: &str = "process_cpu_seconds_total";
+/// The limit for a response from the reporter's topic, and for each batch after decompression. Any user may have written it, and
+/// tiny records take 30 times their size in memory.
+const REPORTS_MAX_BYTES: usize = 8 << 20;
 const PAGE_MAX_BYTES: u64 = 64 << 20;
 
 /// How much CPU time a broker uses.
@@ -51,7 +54,7 @@ impl CpuReader {
     pub fn new(bootstrap: &[String], client: Options, exporter_port: Option<u16>) -> CpuReader {
         CpuReader {
             bootstrap: bootstrap.to_vec(),
-            client,
+            client: Options { response_max_bytes: REPORTS_MAX_BYTES, ..client },
             exporter_port,
             brokers: None,
             positions: BTreeMap::new(),
@@ -81,7 +84,7 @@ impl CpuReader {
             Some(brokers) => brokers,
             none => none.insert(crate::known_brokers::connect(&self.bootstrap, &self.client)?),
         };
-        let options = FetchOptions { max_bytes: 8 << 20, ..FetchOptions::default() };
+        let options = FetchOptions { max_bytes: 4 << 20, ..FetchOptions::default() };
         for number in 0..partitions {
             let partition = (topic.to_owned(), number);
             let mut offset = |at| brokers.offset(&partition, at, Isolation::ReadUncommitted);
@@ -90,6 +93,8 @@ impl CpuReader {
                 Some(position) => *position,
                 None => offset(OffsetAt::Timestamp(wall_ms() - REPORTED_SINCE_MS))?.unwrap_or(end),
             };
+            // A batch that cannot be read is not tried again.
+            self.positions.insert(number, end);
             while position < end && Instant::now() < deadline {
                 let fetched = brokers.fetch(&partition, position, &options)?;
                 if fetched.next_offset <= position {

@@ -28,7 +28,8 @@ impl OffsetReader {
     pub fn read(&mut self, links: &mut BrokerLinks, state: &ClusterState, now: Time) -> Sample {
         let starts = log_offsets(links, state, START);
         let ends = log_offsets(links, state, END);
-        self.read_groups(links);
+        self.note_commits(committed_offsets(links), &starts, &ends);
+        self.consumed.retain(|topic, _| state.topics.contains_key(topic));
         let sizes = replica_sizes(state);
         let mut partitions = BTreeMap::new();
         for (topic, ends) in ends {
@@ -47,45 +48,63 @@ impl OffsetReader {
         Sample { time: now, partitions }
     }
 
-    /// Adds the number of records that each group has read since the last sample.
-    fn read_groups(&mut self, links: &mut BrokerLinks) {
-        let brokers = links.brokers();
-        let requests = brokers.into_iter().map(|id| (id, ListGroupsRequest::default()));
-        let requests: Vec<_> = requests.collect();
-        let listed = links.call_each(requests, i16::MAX, READ_TIMEOUT);
-        // Each broker lists the groups that it coordinates.
-        let requests = listed.into_iter().filter_map(|(broker, response)| {
-            let response = response.ok()?;
-            let groups = response.groups.into_iter().map(|group| OffsetFetchRequestGroup {
-                group_id: group.group_id,
-                topics: None,
-                ..Default::default()
-            });
-            let groups: Vec<_> = groups.collect();
-            let request = OffsetFetchRequest { groups, ..Default::default() };
-            (!request.groups.is_empty()).then_some((broker, request))
-        });
-        let requests: Vec<_> = requests.collect();
-        for response in links.call_each(requests, OFFSET_FETCH_VERSION, READ_TIMEOUT).into_values()
-        {
-            for group in response.map(|it| it.groups).unwrap_or_default() {
-                if group.error_code != ErrorCode::None.code() {
-                    continue;
-                }
-                let before = self.groups.entry(group.group_id.to_string()).or_default();
-                for topic in group.topics {
-                    let name = topic.name.to_string();
-                    let before = before.entry(name.clone()).or_default();
-                    let consumed = self.consumed.entry(name).or_default();
-                    for it in topic.partitions.iter().filter(|it| it.committed_offset >= 0) {
-                        let last = before.insert(it.partition_index, it.committed_offset);
-                        let read = last.map_or(0, |last| (it.committed_offset - last).max(0));
-                        *consumed.entry(it.partition_index).or_default() += read;
-                    }
-                }
+    /// Adds the number of records that each group has read since the last sample, and forgets all other groups. A consumer can
+    /// commit any number, so only those within the log count.
+    fn note_commits(
+        &mut self,
+        mut groups: BTreeMap<String, Offsets>,
+        starts: &Offsets,
+        ends: &Offsets,
+    ) {
+        for (group, topics) in &mut groups {
+            let before = self.groups.get(group);
+            for (topic, partitions) in topics {
+                partitions.retain(|index, committed| {
+                    let of = |offsets: &Offsets| offsets.get(topic)?.get(index).copied();
+                    let Some((start, end)) = of(starts).zip(of(ends)) else { return false };
+                    *committed = (*committed).min(end);
+                    let read = before.and_then(of).map_or(0, |last| *committed - last.max(start));
+                    let total =
+                        self.consumed.entry(topic.clone()).or_default().entry(*index).or_default();
+                    *total = total.saturating_add(read.max(0));
+                    true
+                });
             }
         }
+        self.groups = groups;
     }
+}
+
+/// The offsets of all groups whose coordinators respond.
+fn committed_offsets(links: &mut BrokerLinks) -> BTreeMap<String, Offsets> {
+    let brokers = links.brokers();
+    let requests = brokers.into_iter().map(|id| (id, ListGroupsRequest::default()));
+    let requests: Vec<_> = requests.collect();
+    let listed = links.call_each(requests, i16::MAX, READ_TIMEOUT);
+    // Each broker lists the groups that it coordinates.
+    let requests = listed.into_iter().filter_map(|(broker, response)| {
+        let response = response.ok()?;
+        let groups = response.groups.into_iter().map(|group| OffsetFetchRequestGroup {
+            group_id: group.group_id,
+            topics: None,
+            ..Default::default()
+        });
+        let groups: Vec<_> = groups.collect();
+        let request = OffsetFetchRequest { groups, ..Default::default() };
+        (!request.groups.is_empty()).then_some((broker, request))
+    });
+    let requests: Vec<_> = requests.collect();
+    let responses = links.call_each(requests, OFFSET_FETCH_VERSION, READ_TIMEOUT).into_values();
+    let groups = responses.flatten().flat_map(|it| it.groups);
+    let groups = groups.filter(|it| it.error_code == ErrorCode::None.code()).map(|group| {
+        let topics = group.topics.into_iter().map(|topic| {
+            let committed = topic.partitions.iter().filter(|it| it.committed_offset >= 0);
+            let committed = committed.map(|it| (it.partition_index, it.committed_offset));
+            (topic.name.to_string(), committed.collect())
+        });
+        (group.group_id.to_string(), topics.collect())
+    });
+    groups.collect()
 }
 
 /// The start or the end offset of all partitions whose leaders respond.
@@ -129,4 +148,18 @@ pub(super) fn replica_sizes(state: &ClusterState) -> BTreeMap<&str, BTreeMap<i32
         }
     }
     sizes
+}
+
+#[cfg(test)]
+#[test]
+fn only_commits_within_the_log_count_and_deleted_groups_are_forgotten() {
+    let at = |offset| Offsets::from([("t".to_owned(), [(0, offset)].into())]);
+    let mut reader = OffsetReader::default();
+    let totals = [150, 200, i64::MAX, 0, i64::MAX].map(|offset| {
+        reader.note_commits([("g".to_owned(), at(offset))].into(), &at(100), &at(1000));
+        reader.consumed["t"][&0]
+    });
+    assert_eq!(totals, [0, 50, 850, 850, 1750]);
+    reader.note_commits(BTreeMap::new(), &at(100), &at(1000));
+    assert!(reader.groups.is_empty());
 }

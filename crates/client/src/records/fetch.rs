@@ -1,5 +1,6 @@
 use super::Compression;
 use crate::{Brokers, ClientError, TopicPartition};
+use bytes::Bytes;
 use quorate_base::{NodeId, Offset};
 use quorate_protocol::batch::{Batch, BatchError, BatchErrorKind, Record, Records, topic_batches};
 use quorate_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -149,7 +150,8 @@ impl Brokers {
     }
 }
 
-/// The records of a response from `offset` on.
+/// The records of a response from `offset` on. Each batch may decompress to `bytes_max`, so this leaves the batches after about that
+/// much memory to the next fetch.
 fn read(
     fetched: PartitionData,
     offset: Offset,
@@ -161,7 +163,11 @@ fn read(
     // Producers whose transaction at this position was aborted.
     let mut aborting = BTreeSet::new();
     let (mut records, mut next_offset) = (Vec::new(), offset);
+    let mut memory = 0;
     for batch in topic_batches(fetched.records.unwrap_or_default()) {
+        if memory >= bytes_max && next_offset > offset {
+            break;
+        }
         let batch = match batch {
             Ok(batch) => batch,
             // The response ends inside this batch.
@@ -182,6 +188,7 @@ fn read(
         {
             for record in decompress(&batch, bytes_max)? {
                 let record = record.map_err(|error| error.to_string())?;
+                memory += memory_of(&record);
                 if record.offset >= offset {
                     records.push(record);
                 }
@@ -190,6 +197,13 @@ fn read(
     }
     let (high_watermark, log_start) = (fetched.high_watermark, fetched.log_start_offset);
     Ok(FetchedRecords { records, next_offset, high_watermark, log_start })
+}
+
+/// With its share of the decompressed batch.
+fn memory_of(record: &Record) -> usize {
+    let of = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
+    let headers = record.headers.iter().map(|it| size_of_val(it) + it.0.len() + of(&it.1));
+    size_of::<Record>() + of(&record.key) + of(&record.value) + headers.sum::<usize>()
 }
 
 /// The records of a batch, decompressed if necessary. A batch that needs more than `bytes_max` is an error.
@@ -202,4 +216,20 @@ pub fn decompress(batch: &Batch, bytes_max: usize) -> Result<Records, String> {
         format!("the batch at offset {} cannot be decompressed: {error}", batch.base_offset())
     })?;
     Ok(batch.decompressed_records(records))
+}
+
+#[cfg(test)]
+#[test]
+fn compressed_batches_share_one_limit() {
+    use quorate_protocol::batch::{
+        TopicRecord, encode_topic_batch, encode_topic_records, with_position,
+    };
+    let value = Some(vec![0; 600_000].into());
+    let one = [TopicRecord { key: None, value, headers: Vec::new(), timestamp_ms: 0 }];
+    let packed = Compression::Gzip.compress(&encode_topic_records(&one)).unwrap();
+    let batch = encode_topic_batch(&one, &packed, Compression::Gzip.codec(), None);
+    let all = Vec::from_iter((0..10).flat_map(|offset| with_position(&batch, offset, 0)));
+    let fetched = PartitionData { records: Some(all.into()), ..Default::default() };
+    let found = read(fetched, 0, Isolation::ReadUncommitted, 1 << 20).unwrap();
+    assert_eq!((found.records.len(), found.next_offset), (2, 2));
 }
