@@ -156,6 +156,22 @@ pub fn is_retired(name: &str) -> bool {
     RETIRED.lines().any(|retired| retired == name)
 }
 
+/// Whether Kafka 4.4 has added this setting of topics or groups. Kafka 4.3 leaves it out of its snapshots.
+/// Source: `configNames` of `LogConfig` and `GroupConfig` in 4.3.1 and 4.4.0.
+pub fn is_new_in_4_4(name: &str) -> bool {
+    const NAMES: [&str; 6] = [
+        "max.decompressed.message.bytes",
+        "streams.acceptable.recovery.lag",
+        "streams.assignor.name",
+        "streams.num.warmup.replicas",
+        "streams.rack.aware.assignment.tags",
+        "streams.task.offset.interval.ms",
+    ];
+    NAMES.contains(&name)
+        || name.ends_with(".assignor.offload.enable")
+        || ["errors.deadletterqueue.", "remote.copy.lag."].iter().any(|it| name.starts_with(it))
+}
+
 /// Whether this is a broker's number of threads. Kafka accepts only half to twice the present number. A broker that starts in KRaft
 /// mode compares the dynamic value with its file, and if it refuses one, it ignores all dynamic settings.
 pub fn is_thread_count(name: &str) -> bool {

@@ -19,13 +19,17 @@ const TIMEOUT: &str = "consumer.session.timeout.ms";
 
 /// The errors for a group's setting and for an ACL, if controller 77 supports this level.
 fn errors(max_supported_version: i16, voter: i32) -> [&'static str; 2] {
+    errors_with(TIMEOUT, max_supported_version, voter)
+}
+
+fn errors_with(setting: &str, max_supported_version: i16, voter: i32) -> [&'static str; 2] {
     let feature = ControllerFeature {
         name: "metadata.version".into(),
         max_supported_version,
         ..Default::default()
     };
     let configs = vec![AlterableConfig {
-        name: TIMEOUT.into(),
+        name: setting.into(),
         value: Some("50000".into()),
         ..Default::default()
     }];
@@ -67,6 +71,13 @@ fn values_that_a_voter_would_lose_are_refused() {
     let (refused, done) = ("UNSUPPORTED_VERSION", "NONE");
     assert_eq!([21, 25, 26].map(|it| errors(it, 77)), [[refused; 2], [done, refused], [done; 2]]);
     assert_eq!(errors(21, 78), [done; 2], "it no longer votes");
+}
+
+#[test]
+fn setting_of_4_4_is_refused_next_to_kafka_4_3() {
+    let of = |level| errors_with("streams.task.offset.interval.ms", level, 77)[0];
+    assert_eq!([30, 33].map(of), ["UNSUPPORTED_VERSION", "NONE"]);
+    assert_eq!(errors(30, 77)[0], "NONE");
 }
 
 #[test]

@@ -4,7 +4,7 @@ use crate::decide::config_checks::{self, check};
 use crate::decide::config_lists::{edit_list, fallback, is_list, sorting_cost};
 use crate::decide::config_room::check_room;
 use crate::decide::describe_configs::target;
-use crate::decide::old_voters::GROUP_SETTINGS;
+use crate::decide::old_voters::{GROUP_SETTINGS, SETTINGS_OF_4_4};
 use crate::decide::refusal::{ApiError, code_and_text};
 use crate::decide::topic_policy::{check_config, check_policy};
 use crate::{Draft, Env, MAX_RECORDS_PER_USER_OP, Operation, RequestContext};
@@ -449,9 +449,13 @@ fn write(
     if from != ChangeOrigin::NewTopic {
         check_exists(env, draft.image(), resource)?;
     }
-    let is_new = |(name, value)| before.get(name) != Some(value);
+    let is_new = |(name, value): (&Str, &Str)| before.get(name) != Some(value);
     if resource.kind == ConfigResourceKind::Group && after.iter().any(is_new) {
         GROUP_SETTINGS.check(env, draft.image())?;
+    }
+    let is_of_4_4 = |it: (&Str, &Str)| is_new(it) && quorate_config::table::is_new_in_4_4(it.0);
+    if resource.kind != ConfigResourceKind::Broker && after.iter().any(is_of_4_4) {
+        SETTINGS_OF_4_4.check(env, draft.image())?;
     }
     check_room(&env.config.settings, draft.image(), resource, &records)?;
     for record in records {

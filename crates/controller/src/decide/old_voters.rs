@@ -1,5 +1,5 @@
-//! Refuses values that a voter with an older Kafka does not know. No metadata.version guards them. Such a voter writes 0 in their
-//! place into its snapshots, so the voters would disagree.
+//! Refuses values that a voter with an older Kafka does not know. No metadata.version guards them. Such a voter leaves them out of
+//! its snapshots, or writes 0 in their place, so the voters would disagree.
 
 use crate::Env;
 use crate::decide::refusal::ApiError;
@@ -18,6 +18,11 @@ pub(super) const GROUP_SETTINGS: Addition =
     Addition { what: "settings of groups", release: "4.0", level: 22 };
 pub(super) const TWO_PHASE_COMMIT: Addition =
     Addition { what: "ACLs for TWO_PHASE_COMMIT", release: "4.1", level: 26 };
+pub(super) const SETTINGS_OF_4_4: Addition = Addition {
+    what: "the settings of topics and groups that 4.4 has added",
+    release: "4.4",
+    level: 31,
+};
 
 impl Addition {
     /// Errors: UNSUPPORTED_VERSION if another voter has registered with an older release.

@@ -1,8 +1,9 @@
 //! Checks whether Quorate can run the quorum's metadata log.
 
-use crate::findings::Findings;
 use crate::findings::Severity::{Refusal, Warning};
-use quorate_metadata::{ConfigResource, Image};
+use crate::findings::{Findings, listed};
+use quorate_config::table::is_new_in_4_4;
+use quorate_metadata::{ConfigResource, ConfigResourceKind, Image};
 use std::collections::BTreeSet;
 
 const METADATA: &str = "the metadata";
@@ -22,7 +23,10 @@ pub(super) fn check(metadata: ReadMetadata<'_>, to_kafka: bool, findings: &mut F
     match metadata {
         ReadMetadata::Complete(image) => {
             check_tags(image, to_kafka, findings);
-            if to_kafka { check_connection_limits(image, findings); }
+            if to_kafka {
+                check_connection_limits(image, findings);
+                check_new_settings(image, findings);
+            }
         }
         ReadMetadata::Inapplicable(error) if !to_kafka => {
             findings.add(Refusal, METADATA, format!("Quorate cannot run this log: {error}"));
@@ -40,11 +44,33 @@ pub(super) fn check(metadata: ReadMetadata<'_>, to_kafka: bool, findings: &mut F
 
 /// Only Quorate exempts the voters and the administrator.
 fn check_connection_limits(image: &Image, findings: &mut Findings) {
-    let settings = image.configs.get(&ConfigResource::default_broker()).into_iter().flatten();
-    for (name, value) in settings.filter(|(name, _)| name.contains("max.connection")) {
+    let own = image
+        .cluster
+        .controllers()
+        .map(|it| (format!("node {}", it.id), ConfigResource::broker(it.id)));
+    let owners = own.chain([("the cluster".to_owned(), ConfigResource::default_broker())]);
+    let settings = owners.flat_map(|(owner, resource)| {
+        image.configs.get(&resource).into_iter().flatten().map(move |it| (owner.clone(), it))
+    });
+    for (owner, (name, value)) in settings.filter(|(_, (name, _))| name.contains("max.connection"))
+    {
         let text = format!(
-            "the cluster has the dynamic setting {name}={value}. Kafka's controllers also apply it to each other, and to whoever wants to \
+            "{owner} has the dynamic setting {name}={value}. Kafka's controllers also apply it to each other, and to whoever wants to \
              take it back. Check that it admits them"
+        );
+        findings.add(Warning, METADATA, crate::names::printable(&text));
+    }
+}
+
+/// No feature level guards these settings.
+fn check_new_settings(image: &Image, findings: &mut Findings) {
+    let resources = image.configs.iter().filter(|(it, _)| it.kind != ConfigResourceKind::Broker);
+    let names = resources.flat_map(|(_, all)| all.keys()).map(|it| it.as_str());
+    let names = Vec::from_iter(BTreeSet::from_iter(names.filter(|it| is_new_in_4_4(it))));
+    if !names.is_empty() {
+        let text = format!(
+            "topics or groups have the setting(s) {}, which Kafka 4.3 drops from its snapshots. Go to Kafka 4.4 or later, or delete them first",
+            listed(&names)
         );
         findings.add(Warning, METADATA, crate::names::printable(&text));
     }
@@ -138,6 +164,27 @@ mod tests {
             let mut findings = Findings::default();
             check(ReadMetadata::Complete(&image), to_kafka, &mut findings);
             assert_eq!(findings.text().contains("per.ip=0"), to_kafka);
+        }
+    }
+
+    #[test]
+    fn limit_of_one_controller_and_new_settings_are_named() {
+        let mut image = image(&[]);
+        let controller = quorate_protocol::records::RegisterControllerRecord {
+            controller_id: 1,
+            ..Default::default()
+        };
+        image.apply(&controller.into()).expect("applies");
+        for (resource, name) in [
+            (ConfigResource::broker(quorate_base::NodeId(1)), "max.connections"),
+            (ConfigResource::topic("t"), "remote.copy.lag.ms"),
+        ] {
+            let record =
+                quorate_metadata::config_record(&resource, &name.into(), Some(&"0".into()));
+            image.apply(&record).expect("applies");
+            let mut findings = Findings::default();
+            check(ReadMetadata::Complete(&image), true, &mut findings);
+            assert!(findings.text().contains(name), "{findings:?}");
         }
     }
 
