@@ -82,7 +82,8 @@ impl<'a> ImageDiff<'a> {
     pub fn client_quotas(
         &self,
     ) -> impl Iterator<Item = Change<&'a QuotaEntity, &'a BTreeMap<Str, f64>>> + use<'a> {
-        self.older.client_quotas.by_entity.diff(&self.newer.client_quotas.by_entity).map(by_ref)
+        let all = self.older.client_quotas.by_entity.diff(&self.newer.client_quotas.by_entity);
+        all.map(by_ref).filter(|it| !it.old.zip(it.new).is_some_and(has_same_bits))
     }
 
     /// The next producer id, if it changed.
@@ -239,6 +240,12 @@ impl<'a> ImageDiff<'a> {
     }
 }
 
+/// Kafka stores a limit of NaN, which is not equal to itself.
+fn has_same_bits((old, new): (&BTreeMap<Str, f64>, &BTreeMap<Str, f64>)) -> bool {
+    old.keys().eq(new.keys())
+        && old.values().zip(new.values()).all(|(a, b)| a.to_bits() == b.to_bits())
+}
+
 fn by_copy<'a, K: Copy, V>(it: Change<&'a K, &'a Arc<V>>) -> Change<K, &'a V> {
     Change { key: *it.key, old: it.old.map(Arc::as_ref), new: it.new.map(Arc::as_ref) }
 }
@@ -257,4 +264,16 @@ fn changed_entries<'a, V: PartialEq>(
     let gone = old.into_iter().flatten().filter(move |(key, _)| in_new(key).is_none());
     let set = new.into_iter().flatten().filter(move |(key, value)| in_old(key) != Some(*value));
     gone.map(|(key, _)| (key, None)).chain(set.map(|(key, value)| (key, Some(value))))
+}
+
+#[cfg(test)]
+#[test]
+fn quota_of_nan_equals_itself() {
+    let with = |limit| {
+        let (mut image, user) = (Image::empty(), QuotaEntity::new([("user".into(), None)]));
+        image.apply(&quota_record(&user, &"producer_byte_rate".into(), Some(limit))).unwrap();
+        image
+    };
+    assert_eq!(with(f64::NAN), with(f64::NAN));
+    assert_ne!(with(f64::NAN), with(1.0));
 }

@@ -219,10 +219,10 @@ impl ObservedQuorum {
 
     /// True if the voters are in each node's configuration (kraft.version 0), not in the log.
     pub fn is_static(&self) -> bool {
-        if self.finalized.is_empty() {
-            return self.voters.values().all(|voter| voter.key.directory_id.is_none());
-        }
-        self.finalized.get(Feature::KRaftVersion.name()).is_none_or(|level| *level == 0)
+        let has_directories = self.voters.values().any(|voter| voter.key.directory_id.is_some());
+        let level = self.finalized.get(Feature::KRaftVersion.name());
+        // Kafka 3.9 accepts a higher level, and reports it, but its quorum stays static.
+        !has_directories || !self.finalized.is_empty() && level.is_none_or(|level| *level == 0)
     }
 
     /// What a controller reports about itself, if it responded.
@@ -327,6 +327,13 @@ pub(crate) mod tests {
         };
         assert!(counts(Program::Kafka, 500) && counts(Program::Quorate, 9_000));
         assert!(!counts(Program::Kafka, 9_000));
+    }
+
+    #[test]
+    fn voters_without_directories_are_static_at_any_level() {
+        let mut observed = quorum(&[(NodeId(1), Some(0))]);
+        observed.finalized.insert("kraft.version".to_owned(), 1);
+        assert!(observed.is_static());
     }
 
     #[test]

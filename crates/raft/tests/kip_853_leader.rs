@@ -145,7 +145,7 @@ fn new_voter_must_catch_up_after_the_request() {
 
 #[test]
 fn new_voter_that_would_not_vote_is_not_added() {
-    let mut leader = committed(&[NodeId(1)]);
+    let mut leader = committed(&[1, 2].map(NodeId));
     let (end, epoch) = (leader.raft.log_end().offset, leader.raft.epoch());
     request_to_add_4(&mut leader);
     let mut fetch = fetch_by(key(4), epoch, end, epoch);
@@ -153,10 +153,10 @@ fn new_voter_that_would_not_vote_is_not_added() {
     for _ in 0..3 {
         leader.ask(18, PeerRequest::Fetch(fetch.clone()));
     }
-    assert_eq!(leader.raft.voters().len(), 1);
-    leader.fetched(4, end);
-    leader.fetched(4, end);
     assert_eq!(leader.raft.voters().len(), 2);
+    leader.fetched(4, end);
+    leader.fetched(4, end);
+    assert_eq!(leader.raft.voters().len(), 3);
 }
 
 /// Kafka ends such a change at once.

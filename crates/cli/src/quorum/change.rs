@@ -433,7 +433,8 @@ fn key(args: &Parsed) -> Result<(NodeId, Uuid), Failure> {
 fn voter_that_zookeeper_brokers_need_is_not_removed() {
     use quorate_ops::{Replica, health::TimedReport};
     let voter = |id| {
-        let (key, now) = (ReplicaKey { id, directory_id: None }, Some(Default::default()));
+        let directory_id = Some(quorate_base::Uuid::from_u128(7));
+        let (key, now) = (ReplicaKey { id, directory_id }, Some(Default::default()));
         (id, Replica { key, log_end: Some(1), since_fetch: now, since_caught_up: now })
     };
     let report = NodeReport { is_last_with_migration: true, ..Default::default() };

@@ -23,6 +23,8 @@ const STATIC_FILE: i8 = 4;
 const DEFAULT: i8 = 5;
 /// A working controller fetches at least once in this time.
 const FETCHES_WITHIN: Duration = Duration::from_secs(2);
+/// Kafka's leader stamps a waiting fetch again when it responds. That may be 500 ms after its sender has ended.
+const PARKED_FETCH: Duration = Duration::from_secs(1);
 /// How long a controller that does not fetch has to accept a connection. Usually it is frozen, or its machine is off.
 const PATIENCE_WITH_SILENT: Duration = Duration::from_secs(2);
 /// A check that ends within this time needs no confirmation.
@@ -96,10 +98,15 @@ pub fn observe_at(
         let patience = if fetches(id) { patience } else { patience.min(PATIENCE_WITH_SILENT) };
         (id, ask_one(quorum, (&observed.cluster_id, id), address, patience))
     });
+    let is_led_by_kafka = controllers.iter().any(|(id, it)| {
+        *id == observed.leader_id
+            && it.controller.info.as_ref().is_ok_and(|it| it.program == Program::Kafka)
+    });
+    let late_stamp = if is_led_by_kafka { PARKED_FETCH } else { Duration::ZERO };
     for (id, Asked { controller, report, started }) in controllers {
         // A restart takes less time than a fetch counts. The leader may never count a fetch of the new process.
         if let (Some(voter), Some(started)) = (observed.voters.get_mut(&id), started)
-            && voter.since_fetch.is_some_and(|it| started + it > described_at)
+            && voter.since_fetch.is_some_and(|it| started + late_stamp + it > described_at)
             && id != observed.leader_id
         {
             (voter.since_fetch, voter.since_caught_up) = (None, None);
