@@ -8,7 +8,7 @@ use crate::{maven, real_kafka, steps};
 const AT_ONCE: usize = 2;
 
 /// Parts of the names of the tests that CI has no time for. Run them with `cargo xtask drills FILTER` when you change that feature.
-const DRILLS_ONLY: [&str; 41] = [
+const DRILLS_ONLY: [&str; 42] = [
     // CI runs one drill of each kind, for one to three rounds.
     "balancer_cordoned::",
     "balancer_every_step::",
@@ -27,6 +27,7 @@ const DRILLS_ONLY: [&str; 41] = [
     "five_with_brokers_of",
     "one_of_ours_takes_the_snapshot_of_kafka",
     "one_of_kafka_takes_the_snapshot_of_ours",
+    "quorum_of_kafka_replaces_no_log",
     "a_dynamic_quorum_that_forgets",
     "migration_drill",
     "partition_drill",

@@ -7,6 +7,7 @@ mod disk_reads;
 mod log;
 mod recover;
 mod rescue;
+mod shared_topics;
 mod snapshots;
 mod votes;
 
@@ -14,5 +15,6 @@ pub use disk_reads::{DiskRead, LogSource, read_into_response, read_log, read_sna
 pub use log::{RetentionResult, append, apply_retention, sync, truncate};
 pub use recover::recover;
 pub use rescue::rescue;
+pub use shared_topics::OwnLog;
 pub use snapshots::{InstallError, LoadedSnapshot, SnapshotManager, load_snapshot};
 pub use votes::VoteFiles;

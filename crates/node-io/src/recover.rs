@@ -152,7 +152,7 @@ fn is_topic(record: &Record) -> bool {
     matches!(record, Some(Ok((MetadataRecord::Topic(_), _))))
 }
 
-fn unreadable(offset: Offset, why: &str) -> StorageError {
+pub(crate) fn unreadable(offset: Offset, why: &str) -> StorageError {
     StorageError::Invalid(format!("the log is not readable at offset {offset}: {why}"))
 }
 

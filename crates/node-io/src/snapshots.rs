@@ -2,6 +2,7 @@
 //! are reading.
 
 use crate::recover::voter_set;
+use crate::shared_topics::{OwnLog, lacks_all_topics};
 use bytes::Bytes;
 use quorate_base::{OffsetAndEpoch, Prng};
 use quorate_metadata::{Image, load_snapshot_values};
@@ -38,6 +39,8 @@ struct Receiving {
 pub enum InstallError {
     /// It was not received correctly and has been deleted. The node keeps working without it.
     Rejected(String),
+    /// Kafka wrote it, and it has none of this node's committed topics. It has been deleted.
+    OtherLog,
     /// It is complete and ahead of the log, but cannot be loaded. The node has to stop.
     Unreadable {
         /// What has failed.
@@ -116,14 +119,22 @@ impl SnapshotManager {
 
     /// Completes a download and loads the snapshot. From now on this snapshot replaces the log, even after a crash,
     /// because it is ahead of it. The caller must empty the log next.
-    pub fn complete(&mut self, id: OffsetAndEpoch) -> Result<LoadedSnapshot, InstallError> {
+    pub fn complete(
+        &mut self,
+        id: OffsetAndEpoch,
+        log: OwnLog,
+    ) -> Result<LoadedSnapshot, InstallError> {
         let received = match self.receiving.take_if(|receiving| receiving.id == id) {
             Some(receiving) => receiving.part,
             None => Err("its download was never started".to_owned()),
         };
-        received
-            .and_then(|part| part.finish().map_err(|error| error.to_string()))
-            .map_err(InstallError::Rejected)?;
+        let part = received.map_err(InstallError::Rejected)?;
+        let rejected = |error: StorageError| InstallError::Rejected(error.to_string());
+        let reader = part.open().map_err(rejected)?;
+        if lacks_all_topics(reader, &self.snapshots, log).map_err(rejected)? {
+            return Err(InstallError::OtherLog);
+        }
+        part.finish().map_err(rejected)?;
         load_snapshot(&self.snapshots, id).map_err(|error| {
             let why = format!("the leader's snapshot at {id} cannot be loaded: {error}");
             InstallError::Unreadable { why, exit_code: error.exit_code() }

@@ -2,3 +2,4 @@
 
 mod crash;
 mod retention;
+mod shared_topics;

@@ -93,10 +93,12 @@ pub enum Action {
         max_bytes: u32,
     },
     /// The download is complete: sync and rename the part file, load it, and empty the log, which then starts at the
-    /// snapshot's end. [`crate::Event::SnapshotInstalled`] or `SnapshotRejected` follows.
+    /// snapshot's end. [`crate::Event::SnapshotInstalled`], `SnapshotRejected` or `SnapshotOfOtherLog` follows.
     SnapshotInstall {
         /// Id of the snapshot.
         id: OffsetAndEpoch,
+        /// All records of the log below this offset are known to be committed.
+        committed: Offset,
     },
     /// The committed metadata or the leader has changed. The driver publishes the new state to readers (clients that ask for
     /// something, metrics, console), and drops the previous one off the core thread. Responses to changes come later, so a

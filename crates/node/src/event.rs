@@ -97,6 +97,8 @@ pub enum Event {
         /// What is wrong with it.
         why: String,
     },
+    /// A received snapshot has none of the committed topics; the log is unchanged.
+    SnapshotOfOtherLog { id: OffsetAndEpoch },
     /// The result of [`crate::Action::ReadLog`].
     LogRead {
         /// The requested offset.

@@ -190,6 +190,9 @@ impl Node {
                 self.report_rejected(id, &why, out);
                 self.step_raft(now, RaftEvent::SnapshotRejected { id });
             }
+            Event::SnapshotOfOtherLog { id } => {
+                self.step_raft(now, RaftEvent::SnapshotOfOtherLog { id })
+            }
             Event::LogRead { from, batches } => self.on_log_read(from, batches, out),
             Event::LogStartMoved { start } => {
                 self.step_raft(now, RaftEvent::LogStartMoved { start })

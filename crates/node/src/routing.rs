@@ -86,7 +86,9 @@ impl Node {
             RaftAction::WriteSnapshotChunk { id, position, bytes } => {
                 out.push(Action::SnapshotDownload { id, position, bytes })
             }
-            RaftAction::InstallSnapshot { id } => out.push(Action::SnapshotInstall { id }),
+            RaftAction::InstallSnapshot { id } => {
+                out.push(Action::SnapshotInstall { id, committed: self.raft.committed_floor() })
+            }
             RaftAction::DiscardSnapshot { id } => out.push(Action::SnapshotDiscard { id }),
             RaftAction::KraftVersionUpgrade { token, error, message } => {
                 let event =

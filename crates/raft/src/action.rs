@@ -101,8 +101,8 @@ pub enum Action {
         bytes: Bytes,
     },
     /// The snapshot is complete: check it, sync it, delete the whole log, and let it start and end at `id.offset`.
-    /// `Event::SnapshotInstalled` or `SnapshotRejected` follows. State built from the log must be rebuilt from the
-    /// snapshot.
+    /// `Event::SnapshotInstalled`, `SnapshotRejected` or `SnapshotOfOtherLog` follows. State built from the log must be
+    /// rebuilt from the snapshot.
     InstallSnapshot {
         /// The snapshot's id.
         id: OffsetAndEpoch,

@@ -13,7 +13,7 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Raft {
     /// All records below are committed, and the log has held them since this replica last lost records.
-    pub(crate) fn committed_floor(&self) -> Offset {
+    pub fn committed_floor(&self) -> Offset {
         let saved = if mutated!(self, ForgetsCommittedOffset) { 0 } else { self.mark.held() };
         self.high_watermark.unwrap_or(0).max(saved)
     }

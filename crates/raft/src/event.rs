@@ -91,6 +91,11 @@ pub enum Event {
         /// Its id.
         id: OffsetAndEpoch,
     },
+    /// `Action::InstallSnapshot` has found that the snapshot does not continue this log. The log is unchanged.
+    SnapshotOfOtherLog {
+        /// Its id.
+        id: OffsetAndEpoch,
+    },
     /// A part of a large response has arrived. Only a hint: the peer is alive.
     ResponseArriving {
         /// The request.

@@ -193,7 +193,7 @@ impl AsFollower<'_> {
 
     /// This replica does not vote for the leader for a while, so that the voters with the right log can elect one of
     /// themselves. Not indefinitely: the leader's disk may be replaced.
-    fn refuse_leader(&mut self, cx: &mut Cx) {
+    pub(crate) fn refuse_leader(&mut self, cx: &mut Cx) {
         let RoleState::Follower(state) = &self.role else { return };
         let leader = state.leader;
         let until = cx.now.time + self.config.fetch_timeout * 10;

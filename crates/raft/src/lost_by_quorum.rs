@@ -6,12 +6,13 @@
 //! leader shows that it has the records.
 
 use crate::handler::AsFollower;
+use crate::log_comparison::LAST_COPY;
 use crate::mutant::mutated;
 use crate::peers::{Outstanding, Purpose};
 use crate::raft::{Cx, Raft};
 use crate::same_quorum::{describe_request, described_partition, leader_directories};
 use crate::{Action, PeerAddress, PeerResponse, RpcFailure};
-use quorate_base::{Epoch, NodeId, Time, Uuid};
+use quorate_base::{Epoch, NodeId, OffsetAndEpoch, Time, Uuid};
 use quorate_protocol::messages::describe_quorum_response::PartitionData;
 
 /// A leader whose log was refused. Another quorum may have a leader with the same id in the same epoch, and a name can lead
@@ -56,6 +57,28 @@ impl AsFollower<'_> {
             *self.refused_leader_to_ask_mut() =
                 Some(RefusedLeader { to, leader, epoch, ask_until });
         }
+    }
+
+    /// The leader's voters looked like this replica's, but its snapshot has none of the committed topics. A later leader
+    /// of that quorum may be Quorate's, whose snapshots are not checked. So this is saved like any other loss.
+    pub(crate) fn refuse_snapshot(&mut self, cx: &mut Cx, id: OffsetAndEpoch) {
+        let sender = self.state_mut().filter(|state| state.download.is_some_and(|it| it.id == id));
+        let leader = sender.map(|state| state.leader);
+        self.snapshot_rejected(cx, id);
+        let Some(leader) = leader else { return };
+        if self.leader_address(leader).is_some_and(|at| self.is_known_or_named(&at)) {
+            self.mark_mut().refused_epoch = Some(self.epoch);
+            cx.push(Action::SaveCommitted(self.mark.clone()));
+        }
+        let why = format!(
+            "the snapshot at {id} from node {leader} has none of the topics that are committed here. Most voters were formatted \
+             again, or all topics were deleted while this node was away. This node keeps its log and does not follow. If the \
+             leader is right, run `quorate quorum replace-controller` on this node. {LAST_COPY}"
+        );
+        self.warn(cx, why);
+        self.refuse_leader(cx);
+        *self.compared_mut() = None;
+        self.leave_leader(cx);
     }
 
     /// Remembers which directory the refused leader has, if this description is its own.

@@ -295,6 +295,7 @@ impl Raft {
                 self.snapshot_installed(&mut cx, id, voters, kraft_version);
             }
             Event::SnapshotRejected { id } => self.as_follower().snapshot_rejected(&mut cx, id),
+            Event::SnapshotOfOtherLog { id } => self.as_follower().refuse_snapshot(&mut cx, id),
             Event::PeerDown { node } => self.as_follower().peer_down(&mut cx, node),
             Event::PartitionsCounted { count } => {
                 self.has_topics |= count > 0;

@@ -51,3 +51,34 @@ fn rejected_snapshots_are_fetched_ever_less_often() {
     let last = *pauses.last().expect("several attempts");
     assert!((59_000..62_000).contains(&last), "at most a minute: {last}");
 }
+
+/// Kafka's leader of a static quorum names only node ids, which a majority with new disks has too.
+#[test]
+fn snapshot_of_another_log_is_not_fetched_again() {
+    let setup = Setup { state: Some(epoch(4)), committed: Some(at(10, 4)), ..Setup::default() };
+    let (mut node, _) = setup.start();
+    let (mut downloads, mut said) = (0, String::new());
+    for epoch in [5, 6] {
+        let (_, mut actions) = node.begin(2, epoch);
+        while node.raft.leader() == Some((NodeId(2), epoch)) {
+            assert!(node.ms < 60_000, "it still follows in epoch {epoch}");
+            actions = node.identify_leader(actions);
+            said += &warnings(&actions);
+            actions = if let Some((rpc, _)) = sent_fetch(&actions) {
+                let mut response = take_the_snapshot();
+                response.current_leader.leader_epoch = epoch;
+                node.respond_to_fetch(rpc, response)
+            } else if let Some(rpc) = sent_chunk_request(&actions) {
+                downloads += 1;
+                node.respond_with_chunk(rpc, whole_chunk(SNAPSHOT, b"abc"));
+                node.step(Event::SnapshotOfOtherLog { id: SNAPSHOT })
+            } else {
+                node.timeout()
+            };
+            said += &warnings(&actions);
+        }
+    }
+    assert_eq!((downloads, node.saved_mark.refused_epoch), (1, Some(5)), "{said}");
+    assert!(said.contains("none of the topics") && said.contains("replace-controller"), "{said}");
+    assert_eq!(node.raft.log_end(), at(10, 4));
+}

@@ -420,6 +420,7 @@ impl Server {
         ));
         let (snapshots, snapshots_thread) = SnapshotThread::start(SnapshotTools {
             snapshots,
+            log: reader.clone(),
             disk: disk.clone(),
             core: queue.clone(),
             retention: Retention {

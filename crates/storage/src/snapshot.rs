@@ -318,11 +318,16 @@ impl SnapshotReceiver {
         Ok(())
     }
 
+    /// Reads what was received. Returns an error if its header is damaged.
+    pub fn open(&self) -> Result<SnapshotReader, StorageError> {
+        SnapshotReader::open(self.part.disk.as_ref(), &self.part.path)
+    }
+
     /// Checks the whole file, from header to footer, and renames it, durably. Call
     /// [`crate::LogWriter::reset_to_snapshot`] next to complete the installation. A snapshot that names another cluster is an error.
     pub fn finish(self) -> Result<OffsetAndEpoch, StorageError> {
         self.part.verify()?;
-        let named = SnapshotReader::open(self.part.disk.as_ref(), &self.part.path)?.cluster_id;
+        let named = self.open()?.cluster_id;
         if let Some((named, own)) = named.zip(self.cluster_id).filter(|(named, own)| named != own) {
             let why = format!(
                 "the leader's {} is a snapshot of cluster {named}, not of {own}. This node keeps its log. Stop the leader, and move that \

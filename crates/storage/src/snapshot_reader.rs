@@ -77,6 +77,11 @@ impl SnapshotReader {
         self.voters.as_deref()
     }
 
+    /// Whether the header names a cluster. Only a running Quorate controller writes such a header.
+    pub fn names_cluster(&self) -> bool {
+        self.cluster_id.is_some()
+    }
+
     /// Size of the file in bytes.
     pub fn size_bytes(&self) -> u64 {
         self.size

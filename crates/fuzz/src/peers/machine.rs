@@ -3,7 +3,7 @@
 use quorate_base::{Epoch, NodeId, Now, Offset, OffsetAndEpoch, Prng, ReplicaKey, Time, Uuid};
 use quorate_controller::RequestContext;
 use quorate_node::{Action, Event, LogAppend, Node, NodeConfig, PeerAddress, SnapshotPolicy};
-use quorate_node_io::{InstallError, SnapshotManager, VoteFiles, recover};
+use quorate_node_io::{InstallError, OwnLog, SnapshotManager, VoteFiles, recover};
 use quorate_protocol::control::{Voter, VoterEndpoint};
 use quorate_protocol::{AnyRequest, AnyResponse, ControllerRequest};
 use quorate_raft::ElectionState;
@@ -274,7 +274,7 @@ impl NodeUnderTest {
                 assert!(known, "byte {position} of the snapshot at {id} belongs nowhere");
             }
             Action::SnapshotDiscard { id } => self.desk.discard(id),
-            Action::SnapshotInstall { id } => self.install(id),
+            Action::SnapshotInstall { id, committed } => self.install(id, committed),
             Action::ReadLog { from, end, max_bytes } => {
                 let batches = quorate_node_io::read_log(&self.reader, from, end, max_bytes);
                 let batches = batches.map_err(|error| error.to_string());
@@ -319,8 +319,8 @@ impl NodeUnderTest {
         self.news.push_back(synced);
     }
 
-    fn install(&mut self, id: OffsetAndEpoch) {
-        match self.desk.complete(id) {
+    fn install(&mut self, id: OffsetAndEpoch, committed: Offset) {
+        match self.desk.complete(id, OwnLog { reader: &self.reader, committed }) {
             Ok(loaded) => {
                 let committed = self.committed;
                 assert!(id.offset >= committed, "{committed} is committed, and lost at {id}");
@@ -330,6 +330,7 @@ impl NodeUnderTest {
             Err(InstallError::Rejected(why)) => {
                 self.news.push_back(Event::SnapshotRejected { id, why });
             }
+            Err(InstallError::OtherLog) => self.news.push_back(Event::SnapshotOfOtherLog { id }),
             Err(InstallError::Unreadable { why, .. }) => panic!("a peer's snapshot ends it: {why}"),
         }
     }

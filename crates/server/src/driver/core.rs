@@ -339,7 +339,9 @@ impl Core {
                     snapshots.download(id, position, bytes, VIEW_INTERVAL, waiting);
                 }
                 Action::SnapshotDiscard { id } => self.tools.snapshots.discard(id),
-                Action::SnapshotInstall { id } => self.tools.snapshots.install(id),
+                Action::SnapshotInstall { id, committed } => {
+                    self.tools.snapshots.install(id, committed)
+                }
                 Action::ReadLog { from, end, max_bytes } => {
                     self.tools.replay.read(from, end, max_bytes);
                 }

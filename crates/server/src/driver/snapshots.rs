@@ -7,10 +7,10 @@ use super::free_space::FreeSpace;
 use super::queue::{CoreQueue, FailIfPanicking};
 use crate::telemetry::Telemetry;
 use bytes::Bytes;
-use quorate_base::{Incident, OffsetAndEpoch, Prng};
+use quorate_base::{Incident, Offset, OffsetAndEpoch, Prng};
 use quorate_node::{Event, SnapshotJob};
-use quorate_node_io::{InstallError, LoadedSnapshot, SnapshotManager};
-use quorate_storage::{DiskSpace, Retention, Snapshots, StorageError};
+use quorate_node_io::{InstallError, LoadedSnapshot, OwnLog, SnapshotManager};
+use quorate_storage::{DiskSpace, LogReader, Retention, Snapshots, StorageError};
 use std::collections::BTreeSet;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -38,6 +38,7 @@ enum Job {
     },
     Install {
         id: OffsetAndEpoch,
+        committed: Offset,
     },
     /// A follower fetches a part of this snapshot.
     Read {
@@ -61,6 +62,8 @@ pub struct SnapshotThread {
 pub struct SnapshotTools {
     /// The snapshots of the metadata directory.
     pub snapshots: Snapshots,
+    /// Reads the log that a received snapshot would replace.
+    pub log: LogReader,
     /// Truncates or resets the log.
     pub disk: DiskThread,
     /// Receives the results.
@@ -80,12 +83,14 @@ impl SnapshotThread {
     pub fn start(tools: SnapshotTools) -> std::io::Result<(SnapshotThread, JoinHandle<()>)> {
         let (jobs, queue) = channel();
         let guard = FailIfPanicking { core: tools.core.clone(), thread: "snapshot" };
-        let SnapshotTools { snapshots, disk, core, retention, wall_ms, prng, telemetry } = tools;
+        let SnapshotTools { snapshots, log, disk, core, retention, wall_ms, prng, telemetry } =
+            tools;
         let desk = SnapshotManager::new(snapshots, prng, wall_ms());
         let reads = QueuedReads::default();
         let mut worker = Worker {
             reads: reads.clone(),
             desk,
+            log,
             disk,
             core,
             retention,
@@ -127,9 +132,9 @@ impl SnapshotThread {
         self.send(Job::Discard { id });
     }
 
-    /// Completes a download. `Event::SnapshotInstalled` or `SnapshotRejected` follows.
-    pub fn install(&self, id: OffsetAndEpoch) {
-        self.send(Job::Install { id });
+    /// Completes a download. `Event::SnapshotInstalled`, `SnapshotRejected` or `SnapshotOfOtherLog` follows.
+    pub fn install(&self, id: OffsetAndEpoch, committed: Offset) {
+        self.send(Job::Install { id, committed });
     }
 
     /// A follower fetches a part of this snapshot, and will need the rest.
@@ -153,6 +158,7 @@ impl SnapshotThread {
 struct Worker {
     reads: QueuedReads,
     desk: SnapshotManager,
+    log: LogReader,
     disk: DiskThread,
     core: CoreQueue,
     retention: Retention,
@@ -194,8 +200,8 @@ impl Worker {
                     }
                 }
                 Ok(Job::Discard { id }) => self.desk.discard(id),
-                Ok(Job::Install { id }) => {
-                    self.install(id);
+                Ok(Job::Install { id, committed }) => {
+                    self.install(id, committed);
                     self.retain();
                 }
                 Err(RecvTimeoutError::Timeout) => self.retain(),
@@ -228,12 +234,13 @@ impl Worker {
         Ok(())
     }
 
-    fn install(&mut self, id: OffsetAndEpoch) {
-        match self.desk.complete(id) {
+    fn install(&mut self, id: OffsetAndEpoch, committed: Offset) {
+        match self.desk.complete(id, OwnLog { reader: &self.log, committed }) {
             Ok(loaded) => self.adopt(loaded),
             Err(InstallError::Rejected(why)) => {
                 self.core.tell(Event::SnapshotRejected { id, why });
             }
+            Err(InstallError::OtherLog) => self.core.tell(Event::SnapshotOfOtherLog { id }),
             Err(InstallError::Unreadable { why, exit_code }) => self.core.fail(why, exit_code),
         }
     }

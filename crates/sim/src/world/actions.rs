@@ -87,8 +87,8 @@ impl World {
             Action::SnapshotDiscard { id: snapshot } => {
                 self.queue_snapshot_job(id, SnapshotWork::Discard { id: snapshot });
             }
-            Action::SnapshotInstall { id: snapshot } => {
-                self.queue_snapshot_job(id, SnapshotWork::Install { id: snapshot });
+            Action::SnapshotInstall { id: snapshot, committed } => {
+                self.queue_snapshot_job(id, SnapshotWork::Install { id: snapshot, committed });
             }
             Action::ReadLog { from, end, max_bytes } => {
                 let pause = self.up_to(Duration::from_millis(3));

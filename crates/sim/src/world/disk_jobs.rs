@@ -8,7 +8,7 @@ use crate::trace::who;
 use bytes::Bytes;
 use quorate_base::{NodeId, Offset, OffsetAndEpoch, Uuid};
 use quorate_node::Event;
-use quorate_node_io::InstallError;
+use quorate_node_io::{InstallError, OwnLog};
 use quorate_storage::{Disk, Retention, StorageError, replaced_prefix};
 use std::path::Path;
 use std::time::Duration;
@@ -191,8 +191,8 @@ impl World {
                 self.download(id, snapshot, position, &bytes);
             }
             SnapshotWork::Discard { id: snapshot } => desk.discard(snapshot),
-            SnapshotWork::Install { id: snapshot } => {
-                self.install(id, snapshot);
+            SnapshotWork::Install { id: snapshot, committed } => {
+                self.install(id, snapshot, committed);
                 if self.hosts[&id].life == life {
                     self.retain(id);
                 }
@@ -217,9 +217,10 @@ impl World {
         assert!(known, "c{id} cannot put byte {position} of snapshot {snapshot} anywhere");
     }
 
-    fn install(&mut self, id: NodeId, snapshot: OffsetAndEpoch) {
+    fn install(&mut self, id: NodeId, snapshot: OffsetAndEpoch, committed: Offset) {
         let process = self.process(id).expect("it runs");
-        let completed = process.desk.complete(snapshot);
+        let completed =
+            process.desk.complete(snapshot, OwnLog { reader: &process.reader, committed });
         if process.disk.is_dead() {
             return self.crash(id, "dies while it completes a snapshot");
         }
@@ -233,6 +234,9 @@ impl World {
                 );
                 self.assert_disk_ails(id, "while it receives a snapshot", &why);
                 return self.tell(id, Event::SnapshotRejected { id: snapshot, why });
+            }
+            Err(InstallError::OtherLog) => {
+                return self.tell(id, Event::SnapshotOfOtherLog { id: snapshot });
             }
             Err(InstallError::Unreadable { why, .. }) => panic!("c{id}: {why}"),
         };

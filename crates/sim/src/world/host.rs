@@ -162,6 +162,7 @@ pub enum SnapshotWork {
     },
     Install {
         id: OffsetAndEpoch,
+        committed: Offset,
     },
     /// Retention, because a snapshot is being read.
     Retain,

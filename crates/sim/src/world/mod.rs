@@ -463,6 +463,7 @@ fn describe(event: &Event) -> String {
         Event::SnapshotWritten { id, .. } => format!("snapshot at {id} is written"),
         Event::SnapshotFailed { id, why } => format!("snapshot at {id} failed: {why}"),
         Event::SnapshotInstalled { id, .. } => format!("snapshot at {id} is installed"),
+        Event::SnapshotOfOtherLog { id } => format!("snapshot at {id} is of another log"),
         Event::SnapshotRejected { id, why } => format!("snapshot at {id} rejected: {why}"),
         Event::LogRead { from, .. } => format!("log read from {from}"),
         Event::LogStartMoved { start } => format!("log starts at {start}"),
