@@ -28,6 +28,7 @@ mod settings_reader;
 pub mod strimzi;
 mod supervisor;
 pub mod topic;
+mod unclean;
 mod workers;
 
 pub use capacity::{BrokerCapacity, Capacities};

@@ -6,6 +6,7 @@ use crate::driver::Input;
 use crate::load_thread::SharedLoad;
 use crate::planner::{PlanInput, make_plan};
 use crate::topic::{OwnerWriter, TopicReader, TopicWriter};
+use crate::unclean::{self, UNCLEAN_ELECTIONS};
 use quorate_balancer::Request;
 use quorate_base::NodeId;
 use quorate_client::{ClientError, Options};
@@ -351,8 +352,13 @@ fn plan(
             // The client needs a response, even if the search has a bug.
             let result = catch_unwind(AssertUnwindSafe(|| make_plan(input, &parameters)));
             let why = "the planner has a bug, and nothing has moved. Please report it, with the balancer's log";
-            let result =
+            let mut result =
                 result.unwrap_or_else(|_| Err(Refused::Impossible { why: why.to_owned() }));
+            if let Ok(plan) = &mut result {
+                let copied = unclean::copied_topics(&plan.moves);
+                let values = observer.topic_setting(&copied, UNCLEAN_ELECTIONS);
+                plan.report.summary.notes.extend(unclean::note(&values));
+            }
             tell(inputs, Input::Event(Event::Planned(number, result)));
         }
     }

@@ -8,7 +8,9 @@ use crate::balancer::{
 use crate::browser;
 use crate::browser::Page;
 use quorate_client::records::FetchOptions;
-use quorate_interop::{Cluster, DEADLINE, KafkaVersion, TestResult, WorkDir, ensure, wait_for};
+use quorate_interop::{
+    Cluster, DEADLINE, KafkaVersion, TestResult, Tool, WorkDir, ensure, wait_for,
+};
 use quorate_operations::{OPERATIONS_TOPIC, Record};
 use std::time::{Duration, Instant};
 
@@ -21,6 +23,18 @@ fn remove_broker_4(dryrun: bool) -> String {
         "POST remove_broker?json=true&dryrun={dryrun}&verbose=true&skip_hard_goal_check=false\
          &replication_throttle=50000000&brokerid=4"
     )
+}
+
+fn check_note_of_unclean_elections(cluster: &Cluster, balancer: &Balancer) -> TestResult<()> {
+    let topic = ["--entity-type", "topics", "--entity-name", "orders", "--alter"];
+    let change = ["--add-config", "unclean.leader.election.enable=true"];
+    cluster.tool(Tool::Configs, &[&topic[..], &change].concat())?.ok()?;
+    wait_for("a plan names the topic that allows unclean elections", DEADLINE, || {
+        let plan = balancer.request(&remove_broker_4(true))?;
+        let notes = plan.body["summary"]["notes"].to_string();
+        ensure!(notes.contains("allow unclean elections: orders."), "{plan:?}");
+        Ok(())
+    })
 }
 
 #[test]
@@ -41,6 +55,7 @@ fn removal_stays_completed_when_its_broker_is_gone() -> TestResult<()> {
     println!("the first plan was there {} ms after the start", started.elapsed().as_millis());
     ensure!(started.elapsed() < FIRST_PLAN, "the first plan took {:?}", started.elapsed());
     ensure!(moving(&cluster, 1)? == 0, "a proposal moves something");
+    check_note_of_unclean_elections(&cluster, &balancer)?;
     let task = balancer.run(&remove_broker_4(false))?;
     balancer.await_completed(&task, Duration::from_secs(300))?;
     // The controller responds to this. The brokers' own metadata may be older than what the balancer has seen.

@@ -2,6 +2,7 @@
 
 use super::offsets::replica_sizes;
 use super::state::reassignments;
+use super::topic_settings::topic_setting;
 use super::{
     BrokerInfo, BrokerLinks, ClusterState, DISKS_TIMEOUT, DiskInfo, OBSERVE_TIMEOUT, Reachable,
     StateReader, min_in_sync,
@@ -104,6 +105,15 @@ impl Observer {
     /// `min.insync.replicas` of each of these topics. Topics are missing if no broker responds.
     pub fn min_in_sync(&mut self, topics: &BTreeSet<&str>) -> BTreeMap<String, usize> {
         min_in_sync(&mut self.links, topics.iter().copied())
+    }
+
+    /// The same for any setting, as text.
+    pub fn topic_setting(
+        &mut self,
+        topics: &BTreeSet<&str>,
+        setting: &str,
+    ) -> BTreeMap<String, String> {
+        topic_setting(&mut self.links, topics.iter().copied(), setting)
     }
 
     /// Reads the current state of the cluster, with these configuration entries and the log directories of these brokers.

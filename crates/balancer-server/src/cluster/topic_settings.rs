@@ -34,7 +34,10 @@ pub(super) fn topic_setting<'a>(
         configuration_keys: Some(vec![setting.into()]),
         ..Default::default()
     };
-    let resources = topics.map(resource).collect();
+    let resources = Vec::from_iter(topics.map(resource));
+    if resources.is_empty() {
+        return BTreeMap::new();
+    }
     let request = DescribeConfigsRequest { resources, ..Default::default() };
     let response = links.call_any(&request, i16::MAX, READ_TIMEOUT);
     let results = response.map(|(_, it)| it.results).unwrap_or_default();
