@@ -16,13 +16,16 @@ const fn needed(name: &'static str, apt: &'static str, brew: Option<&'static str
 
 /// Tools for everything that starts real Kafka.
 const KAFKA: [Tool; 2] = [
-    needed("java", "openjdk-17-jdk-headless", Some("openjdk@17")),
+    needed("java", "openjdk-25-jdk-headless", Some("openjdk@25")),
     needed("mvn", "maven", Some("maven")),
 ];
 
+/// The oldest releases that the tests are written for.
+const VERSIONS: [(&str, [u32; 2]); 2] = [("java", [25, 0]), ("mvn", [3, 10])];
+
 /// Additional tools for the tests.
 const TESTS: [Tool; 12] = [
-    needed("javac", "openjdk-17-jdk-headless", Some("openjdk@17")),
+    needed("javac", "openjdk-25-jdk-headless", Some("openjdk@25")),
     needed("ip", "iproute2", None),
     needed("iptables", "iptables", None),
     needed("curl", "curl", Some("curl")),
@@ -62,13 +65,31 @@ pub fn check(purpose: Purpose, install: bool) -> Result<(), String> {
     let missing: Vec<&Tool> =
         missing.into_iter().filter(|tool| !tool.is_optional && !is_found(tool.name)).collect();
     if missing.is_empty() {
-        return Ok(());
+        return VERSIONS.into_iter().try_for_each(|(program, oldest)| {
+            let mut ask = Command::new(program);
+            ask.arg("--version");
+            check_version(program, &crate::steps::output(ask)?, oldest)
+        });
     }
     let names: Vec<&str> = missing.iter().map(|tool| tool.name).collect();
     Err(format!(
         "not found on this machine: {}. Install with:\n  {}",
         names.join(", "),
         command(&missing)
+    ))
+}
+
+/// `printed` is the output of `--version`. Its first two numbers count.
+fn check_version(program: &str, printed: &str, oldest: [u32; 2]) -> Result<(), String> {
+    let line = printed.lines().next().unwrap_or_default();
+    let word = line.split(' ').find(|it| it.starts_with(|first: char| first.is_ascii_digit()));
+    let mut numbers = word.unwrap_or_default().split(['.', '-']).map(|it| it.parse().unwrap_or(0));
+    if [numbers.next().unwrap_or(0), numbers.next().unwrap_or(0)] >= oldest {
+        return Ok(());
+    }
+    let [major, minor] = oldest;
+    Err(format!(
+        "{program} is too old ({line}). Put version {major}.{minor} or later first on the PATH"
     ))
 }
 
@@ -108,10 +129,28 @@ fn install_packages(missing: &[&Tool]) {
     apt(&["update", "-q"]);
     if !install(&packages) {
         for package in packages {
-            let jdk = package.starts_with("openjdk").then_some("default-jdk-headless");
-            if ![Some(package), jdk].into_iter().flatten().any(|it| install(&[it])) {
+            if !install(&[package]) {
                 println!("could not install {package}");
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn versions_are_compared_as_numbers() {
+        for (printed, oldest, fits) in [
+            ("openjdk 25.0.3 2026-04-21 LTS\nOpenJDK", [25, 0], true),
+            ("openjdk 26-ea 2026-03-17", [25, 0], true),
+            ("openjdk 17.0.19 2026-04-21", [25, 0], false),
+            ("Apache Maven 3.10.3 (4234abd)", [3, 10], true),
+            ("Apache Maven 3.8.7", [3, 10], false),
+            ("", [3, 10], false),
+        ] {
+            assert_eq!(check_version("it", printed, oldest).is_ok(), fits, "{printed}");
         }
     }
 }

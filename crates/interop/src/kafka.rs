@@ -55,7 +55,7 @@ impl KafkaVersion {
         }
         Err(Failure(format!(
             "the jars of Apache Kafka {self} are not in {}: run `cargo xtask fetch-kafka` (needs \
-             Java 17 and Maven), or run these tests by `cargo xtask test`",
+             Java 25 and Maven), or run these tests by `cargo xtask test`",
             libs.display()
         )))
     }
