@@ -15,11 +15,9 @@ pub fn read_jars(jars: &[impl AsRef<Path>]) -> Result<Vec<MessageDef>, String> {
         let at = |e: &dyn std::fmt::Display| format!("{}: {e}", path.display());
         let file = std::fs::File::open(path).map_err(|e| at(&e))?;
         let mut archive = zip::ZipArchive::new(file).map_err(|e| at(&e))?;
-        let names: Vec<String> = archive
-            .file_names()
-            .filter(|n| n.starts_with("common/") && n.ends_with(".json"))
-            .map(str::to_string)
-            .collect();
+        let names = archive.file_names().map(|name| name.map(String::from));
+        let mut names = names.collect::<Result<Vec<_>, _>>().map_err(|e| at(&e))?;
+        names.retain(|name| name.starts_with("common/") && name.ends_with(".json"));
         for name in names {
             let mut text = String::new();
             let mut entry = archive.by_name(&name).map_err(|e| at(&e))?;

@@ -15,7 +15,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
-use tokio_rustls::rustls::{ClientConfig, RootCertStore, crypto::ring, version};
+use tokio_rustls::rustls::{ClientConfig, RootCertStore, version};
 
 const STATE: &str = "GET /kafkacruisecontrol/state?json=true";
 const REBALANCE: &str = "POST /kafkacruisecontrol/rebalance?json=true&dryrun=false";
@@ -258,11 +258,12 @@ async fn tls_has_versions_1_2_and_1_3() {
     let mut roots = RootCertStore::empty();
     roots.add(key.cert.der().clone()).expect("the certificate is usable");
     for version in [&version::TLS12, &version::TLS13] {
-        let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
-            .with_protocol_versions(&[version])
-            .expect("the version is known")
-            .with_root_certificates(roots.clone())
-            .with_no_client_auth();
+        let config =
+            ClientConfig::builder_with_provider(Arc::new(quorate_security::tls::cryptography()))
+                .with_protocol_versions(&[version])
+                .expect("the version is known")
+                .with_root_certificates(roots.clone())
+                .with_no_client_auth();
         let name = ServerName::try_from("balancer").expect("a name");
         let connecting =
             TlsConnector::from(Arc::new(config)).connect(name, connect(&fixture).await);

@@ -7,7 +7,6 @@ use quorate_protocol::ErrorCode;
 use quorate_protocol::messages::SaslHandshakeRequest;
 use quorate_security::outgoing::ClientSecurity;
 use quorate_security::sasl::Mechanism;
-use rustls::crypto::ring;
 use rustls::{ClientConfig, RootCertStore};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -37,7 +36,7 @@ pub(crate) fn before_any_response(
 
 /// A client that trusts no certificate gets a TLS error from a server with TLS, and another error from one without.
 fn speaks_tls(address: &str, at: SocketAddr, options: &Options) -> bool {
-    let provider = Arc::new(ring::default_provider());
+    let provider = Arc::new(quorate_security::tls::cryptography());
     let builder =
         ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let Ok(builder) = builder else { return false };

@@ -190,7 +190,7 @@ mod tests {
                 peer.write_all(&[0]).is_err()
             })
         });
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(quorate_security::tls::cryptography());
         let config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .unwrap()

@@ -37,7 +37,7 @@ fn read(path: PathBuf) -> Vec<u8> {
 }
 
 fn bytes(hex: &str) -> Option<Vec<u8>> {
-    let digits = hex.as_bytes().chunks_exact(2);
+    let digits = hex.as_bytes().as_chunks::<2>().0.iter();
     digits.map(|it| u8::from_str_radix(std::str::from_utf8(it).ok()?, 16).ok()).collect()
 }
 

@@ -101,7 +101,7 @@ impl Certificate {
         }
         let mut roots = RootCertStore::empty();
         roots.add(authority.der[..].into()).map_err(|it| it.to_string())?;
-        let provider = rustls::crypto::ring::default_provider();
+        let provider = quorate_security::tls::cryptography();
         let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), provider.into())
             .build()
             .map_err(|it| it.to_string())?;

@@ -73,8 +73,7 @@ impl<'a> Listener<'a> {
 
     /// `brokerCertChainAndKey`: the name of the Secret, and its keys of the certificate and of the private key.
     pub fn own_certificate(&self) -> Option<[&'a str; 3]> {
-        let source =
-            Some(&self.configuration()["brokerCertChainAndKey"]).filter(|_| self.is_tls)?;
+        let source = self.is_tls.then(|| &self.configuration()["brokerCertChainAndKey"])?;
         Some([
             source["secretName"].as_str()?,
             source["certificate"].as_str()?,

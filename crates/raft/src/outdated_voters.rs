@@ -79,7 +79,7 @@ impl AsFollower<'_> {
     /// Remembers the offsets in the response of a leader that has the same log.
     pub(crate) fn note_acknowledged(&mut self, response: &UnknownTags) {
         let committed = self.committed_floor();
-        for entry in field(response).unwrap_or_default().chunks_exact(12) {
+        for entry in field(response).unwrap_or_default().as_chunks::<12>().0 {
             let (id, offset) = entry.split_at(4);
             let (Ok(id), Ok(offset)) = (id.try_into(), offset.try_into()) else { continue };
             // Later records may still be replaced, and then the offset would mean other records.

@@ -384,7 +384,7 @@ fn key_of(described: &ReplicaState) -> ReplicaKey {
 pub(crate) fn named_voters(described: &PartitionData) -> KnownVoters {
     let listed = described.current_voters.iter().map(key_of);
     let tags = described.unknown_tags.iter().filter(|(tag, _)| *tag == VOTER_DIRECTORIES);
-    let added = tags.flat_map(|(_, bytes)| bytes.chunks_exact(20)).filter_map(|voter| {
+    let added = tags.flat_map(|(_, bytes)| bytes.as_chunks::<20>().0).filter_map(|voter| {
         let (id, directory) = voter.split_at(4);
         let id = NodeId(i32::from_be_bytes(id.try_into().ok()?));
         let directory = Uuid::from_u128(u128::from_be_bytes(directory.try_into().ok()?));

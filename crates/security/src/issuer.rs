@@ -4,6 +4,7 @@ use crate::names::{BlockingResolver, Fallback, address_in, check_any_resolves};
 use crate::refreshed::FileCheck;
 use crate::settings::{OauthSettings, TlsSettings};
 use crate::stores::{KeyMaterial, Side, load_keys, load_trust};
+use crate::tls::{cryptography, for_https};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use rustls::sign::CertifiedKey;
 use std::collections::BTreeMap;
@@ -111,7 +112,7 @@ pub(crate) fn check_stores(settings: &TlsSettings) -> Result<(), String> {
 /// Reads the stores for each call, so that they can be renewed.
 fn agent(url: &str, settings: &OauthSettings, failures: usize) -> Result<ureq::Agent, String> {
     let tls = settings.issuer_tls.as_ref().map(tls_config).transpose();
-    let tls = tls.map_err(|error| error.to_string())?.unwrap_or_default();
+    let tls = tls.map_err(|error| error.to_string())?.unwrap_or_else(|| for_https().build());
     // Like Java, it ignores variables such as HTTPS_PROXY, which the library would use even for this machine.
     let config = ureq::Agent::config_builder().timeout_global(Some(HTTP_TIMEOUT)).proxy(None);
     // After a redirect without TLS, anybody on the way could supply the keys.
@@ -127,7 +128,7 @@ fn tls_config(settings: &TlsSettings) -> Result<TlsConfig, Box<dyn std::error::E
     let owned = |all: &[rustls::pki_types::CertificateDer<'_>]| -> Vec<Certificate<'static>> {
         all.iter().map(|it| Certificate::from_der(it).to_owned()).collect()
     };
-    let mut config = TlsConfig::builder();
+    let mut config = for_https();
     if let Some(trust) = &settings.trust {
         config = config.root_certs(RootCerts::new_with_certs(&owned(&load_trust(trust)?)));
     }
@@ -142,8 +143,7 @@ fn tls_config(settings: &TlsSettings) -> Result<TlsConfig, Box<dyn std::error::E
 
 /// The HTTP library panics if it cannot use the key, or if the certificate belongs to another one.
 fn check_pair(keys: &KeyMaterial) -> Result<(), String> {
-    let provider = rustls::crypto::ring::default_provider();
-    let pair = CertifiedKey::from_der(keys.chain.clone(), keys.key.clone_key(), &provider);
+    let pair = CertifiedKey::from_der(keys.chain.clone(), keys.key.clone_key(), &cryptography());
     pair.map(drop).map_err(|error| {
         format!("the key and the certificate in the ssl.keystore of sasl.jaas.config cannot be used together: {error}")
     })

@@ -172,13 +172,25 @@ fn name_of(suite: &rustls::SupportedCipherSuite) -> String {
     as_in_java(&format!("{:?}", suite.suite()))
 }
 
+/// The algorithms of all TLS connections. They have no post-quantum key exchange.
+#[expect(deprecated, reason = "another library would accept other keys and certificates")]
+pub fn cryptography() -> CryptoProvider {
+    ring::default_provider()
+}
+
+/// Begins the TLS settings of an HTTP client. Its library has no cryptography of its own, so HTTPS fails without these.
+pub fn for_https() -> ureq::tls::TlsConfigBuilder {
+    let provider = Arc::new(cryptography());
+    ureq::tls::TlsConfig::builder().unversioned_rustls_crypto_provider(provider)
+}
+
 /// Java's names of the cipher suites that Quorate supports.
 pub fn cipher_suites() -> Vec<String> {
-    ring::default_provider().cipher_suites.iter().map(name_of).collect()
+    cryptography().cipher_suites.iter().map(name_of).collect()
 }
 
 fn provider(settings: &TlsSettings) -> Result<Arc<CryptoProvider>, TlsError> {
-    let mut provider = ring::default_provider();
+    let mut provider = cryptography();
     if !settings.cipher_suites.is_empty() {
         provider.cipher_suites.retain(|suite| {
             let name = name_of(suite);

@@ -36,7 +36,9 @@ fn security() -> Security {
 
 /// A ClientHello. The server has to sign its response to it.
 pub fn hello() -> Vec<u8> {
-    let config = ClientConfig::builder()
+    let config = ClientConfig::builder_with_provider(quorate_security::tls::cryptography().into())
+        .with_safe_default_protocol_versions()
+        .expect("it has cipher suites")
         .with_root_certificates(RootCertStore::empty())
         .with_no_client_auth();
     let name = ServerName::try_from("localhost").expect("a name");

@@ -475,7 +475,7 @@ fn port_with_tls_responds_only_to_clients_with_certificate() {
     let ask = |with_certificate: bool| {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(&trust).unwrap()).unwrap();
-        let provider = Arc::new(tokio_rustls::rustls::crypto::ring::default_provider());
+        let provider = Arc::new(quorate_security::tls::cryptography());
         let client = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .unwrap()

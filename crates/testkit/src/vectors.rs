@@ -33,6 +33,6 @@ fn vector(line: &str) -> Vector {
 }
 
 fn unhex(hex: &str) -> Bytes {
-    let digits = hex.as_bytes().chunks_exact(2);
+    let digits = hex.as_bytes().as_chunks::<2>().0.iter();
     digits.map(|d| u8::from_str_radix(std::str::from_utf8(d).unwrap(), 16).unwrap()).collect()
 }

@@ -59,6 +59,7 @@ impl Remote {
         // A proxy of the environment would read the password, and cannot reach the default address.
         let config = ureq::Agent::config_builder().proxy(None);
         let config = config.timeout_global(Some(TIMEOUT)).http_status_as_error(false);
+        let config = config.tls_config(quorate_security::tls::for_https().build());
         let url = url.trim_end_matches('/').to_owned();
         Ok(Remote { url, authorization, agent: config.build().into() })
     }

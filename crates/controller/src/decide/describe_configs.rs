@@ -341,7 +341,7 @@ impl View<'_> {
                 if let Some(value) = values.and_then(|it| it.get(*name))
                     && has_effect(name, value, source)
                 {
-                    let shown = Some(value.clone()).filter(|_| !is_secret(name));
+                    let shown = (!is_secret(name)).then(|| value.clone());
                     found.push(origin(name, shown, source));
                 }
             }

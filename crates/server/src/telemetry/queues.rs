@@ -44,7 +44,7 @@ impl<const LIMIT: usize> QueueLevel<LIMIT> {
     /// Adds `more` if there is room for it.
     pub fn try_add(&self, more: usize) -> bool {
         let add = |used: usize| used.checked_add(more).filter(|it| *it <= LIMIT);
-        self.used.fetch_update(SeqCst, SeqCst, add).is_ok()
+        self.used.try_update(SeqCst, SeqCst, add).is_ok()
     }
 
     /// Adds `more` as soon as there is room for it, or the queue is empty. Calls `waiting` every `step` until then.
