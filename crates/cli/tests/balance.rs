@@ -304,3 +304,16 @@ fn status_names_a_pause_and_a_plan() {
     answer.assert_out(0, "sampling is paused");
     answer.assert_out(0, "only a plan");
 }
+
+/// The HTTP library has no cryptography unless it is given some.
+#[test]
+fn https_begins_a_handshake() {
+    const HANDSHAKE: u8 = 22;
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("https://{}", listener.local_addr().unwrap());
+    let first_byte = std::thread::spawn(move || {
+        BufReader::new(listener.accept().unwrap().0).fill_buf().unwrap().first().copied()
+    });
+    quorate(&["balance", "status", "--url", &url]).assert_err(1, "no response from https");
+    assert_eq!(first_byte.join().unwrap(), Some(HANDSHAKE));
+}
