@@ -16,7 +16,15 @@ use std::process::Command;
 const ASSEMBLE: &str = r#"
 program() {
   install -D "$1" "$root$2"
-  for file in $(ldd "$1" | grep -o '/[^ ]*'); do install -D "$file" "$root$file"; done
+  # The image has no ld.so.cache, so all libraries go next to the C library.
+  listed=$(ldd "$1" || true)
+  folder=$(echo "$listed" | sed -n 's|.*=> \(.*\)/libc\.so\.6 .*|\1|p')
+  echo "$listed" | while read -r name _ file _; do
+    case $name:$file in
+      /*) install -D "$name" "$root$name" ;;
+      *:/*) install -D "$file" "$root$folder/$name" ;;
+    esac
+  done
 }
 mkdir -p "$root/dev" "$root/proc"
 "#;

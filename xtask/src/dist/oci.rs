@@ -90,8 +90,8 @@ pub fn layer(release: &Release) -> Result<Tree, String> {
     let mut tree = Tree::default();
     tree.file("usr/bin/quorate", 0o755, release.program.bytes.clone());
     if !release.program.libraries.is_empty() {
-        for library in libraries(&release.program.path)? {
-            tree.file(library.trim_start_matches('/'), 0o755, read(Path::new(&library))?);
+        for Library { here, in_image } in libraries(&release.program.path)? {
+            tree.file(in_image.trim_start_matches('/'), 0o755, read(Path::new(&here))?);
         }
     }
     tree.file("etc/passwd", 0o644, PASSWD);
@@ -111,14 +111,42 @@ pub fn layer(release: &Release) -> Result<Tree, String> {
     Ok(tree)
 }
 
-/// Where this machine has the shared libraries of a program that is not static, with their loader.
-pub fn libraries(program: &Path) -> Result<Vec<String>, String> {
+/// A shared library or the loader, by its absolute paths.
+pub struct Library {
+    /// Where this machine has it.
+    pub here: String,
+    /// Where a system without `ld.so.cache` finds it.
+    pub in_image: String,
+}
+
+/// The shared libraries of a program that is not static, with their loader.
+pub fn libraries(program: &Path) -> Result<Vec<Library>, String> {
     let mut ldd = Command::new("ldd");
     ldd.arg(program);
-    // `libc.so.6 => /lib/x86_64-linux-gnu/libc.so.6 (0x...)`, and the loader without an arrow.
-    let listed = output(ldd)?;
-    let paths = listed.lines().filter_map(|line| {
-        line.split_whitespace().find(|word| word.starts_with('/')).map(str::to_owned)
-    });
-    Ok(paths.collect())
+    Ok(place(&output(ldd)?))
+}
+
+/// All libraries go next to the C library. This machine may find one only through its cache, such as that of a newer compiler.
+fn place(listed: &str) -> Vec<Library> {
+    let mut words = listed.split_whitespace();
+    let folder = words.find_map(|it| it.strip_suffix("/libc.so.6")).unwrap_or("/lib");
+    let library = |line: &str| {
+        // `libc.so.6 => /lib/x86_64-linux-gnu/libc.so.6 (0x...)`, and the loader by its path.
+        let name = line.split_whitespace().next()?;
+        let here = line.split_whitespace().find(|word| word.starts_with('/'))?.to_owned();
+        let in_image = if name == here { here.clone() } else { format!("{folder}/{name}") };
+        Some(Library { here, in_image })
+    };
+    listed.lines().filter_map(library).collect()
+}
+
+#[cfg(test)]
+#[test]
+fn libraries_go_next_to_the_c_library() {
+    let listed = "\tlinux-vdso.so.1 (0x1)\n\tlibgcc_s.so.1 => /opt/new/libgcc_s.so.1 (0x2)\n\
+                  \tlibc.so.6 => /lib/x/libc.so.6 (0x3)\n\t/lib64/ld-linux.so.2 (0x4)\n";
+    let placed = place(listed);
+    assert_eq!(placed[0].here, "/opt/new/libgcc_s.so.1");
+    let paths = Vec::from_iter(placed.iter().map(|it| it.in_image.as_str()));
+    assert_eq!(paths, ["/lib/x/libgcc_s.so.1", "/lib/x/libc.so.6", "/lib64/ld-linux.so.2"]);
 }

@@ -62,7 +62,7 @@ impl System {
 
     fn copy_libraries(&self, of: &Path) -> Result<(), String> {
         let libraries = oci::libraries(of)?;
-        libraries.iter().try_for_each(|library| self.copy(Path::new(library), library))
+        libraries.iter().try_for_each(|it| self.copy(Path::new(&it.here), &it.in_image))
     }
 
     fn copy(&self, from: &Path, to: &str) -> Result<(), String> {
