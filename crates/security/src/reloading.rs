@@ -32,6 +32,15 @@ struct State<C> {
     peers: Vec<Peer>,
 }
 
+impl<C> State<C> {
+    fn replace(&mut self, loaded: Loaded<C>, peers: Vec<Peer>) {
+        // More peers may have been added meanwhile.
+        self.peers.iter_mut().zip(peers).for_each(|(old, new)| *old = new);
+        self.loaded = loaded;
+        tracing::info!("reloaded the key and trust stores");
+    }
+}
+
 /// One way in which other nodes with the same stores may call this one.
 #[derive(Clone)]
 struct Peer {
@@ -119,7 +128,8 @@ impl<C> ReloadingTlsConfig<C> {
         state.looked = Instant::now();
         if stamps == state.stamps {
             state.refused = None;
-            return;
+            drop(state);
+            return self.replace_expired();
         }
         // Files that were refused are read again: their permissions may have been corrected, or the disk may work again.
         let is_reported = state.refused.as_ref() == Some(&stamps);
@@ -128,10 +138,8 @@ impl<C> ReloadingTlsConfig<C> {
         let mut state = self.state();
         match read {
             Ok((loaded, peers)) => {
-                // More peers may have been added meanwhile.
-                state.peers.iter_mut().zip(peers).for_each(|(old, new)| *old = new);
-                tracing::info!("reloaded the key and trust stores");
-                (state.loaded, state.stamps, state.refused) = (loaded, stamps, None);
+                state.replace(loaded, peers);
+                (state.stamps, state.refused) = (stamps, None);
             }
             Err(_) if is_reported => {}
             Err(error) => {
@@ -144,13 +152,21 @@ impl<C> ReloadingTlsConfig<C> {
         }
     }
 
+    /// An unchanged store may have a valid certificate next to the expired one. A restart would take that.
+    fn replace_expired(&self) {
+        if has_expired(self.ends())
+            && let Ok((loaded, peers)) = self.read_successor(&self.settings)
+            && !has_expired(loaded.not_after_seconds)
+        {
+            self.state().replace(loaded, peers);
+        }
+    }
+
     /// Reads the changed stores, and says which peers accept them. Fails if they would work less well than those in use.
     fn read_successor(&self, settings: &TlsSettings) -> Result<(Loaded<C>, Vec<Peer>), TlsError> {
         let mut peers = self.state().peers.clone();
         let (ends, subject) = (self.ends(), self.subject());
         let loaded = (self.read)(settings)?;
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-        let has_expired = |ends: Option<i64>| ends.is_some_and(|it| it < now.cast_signed());
         let still_works = !has_expired(ends);
         if still_works && has_expired(loaded.not_after_seconds) {
             return Err(TlsError::Expired);
@@ -184,6 +200,11 @@ impl<C> ReloadingTlsConfig<C> {
     pub fn ends(&self) -> Option<i64> {
         self.state().loaded.not_after_seconds
     }
+}
+
+fn has_expired(ends_seconds: Option<i64>) -> bool {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+    ends_seconds.is_some_and(|it| it < now.cast_signed())
 }
 
 fn stamps(settings: &TlsSettings) -> Stamps {

@@ -4,7 +4,7 @@ use crate::Secret;
 use crate::jks::{self, Entry, tlv};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use p12_keystore::{KeyStore, KeyStoreEntry, Pkcs12ImportPolicy};
+use p12_keystore::{KeyStore, KeyStoreEntry, Pkcs12Archive, Pkcs12ImportPolicy};
 use pkcs8::EncryptedPrivateKeyInfoRef;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use thiserror::Error;
@@ -45,6 +45,24 @@ impl Side {
             it.any || if self == Side::Server { it.server_auth } else { it.client_auth }
         });
         (!is_allowed, !leaf.validity().is_valid())
+    }
+
+    /// The first of the best keys, or its latest renewal. With another subject or issuer, peers might refuse a later one.
+    fn choose<K>(self, mut keys: Vec<K>, leaf: fn(&K) -> Option<&[u8]>) -> Option<K> {
+        let describe = |key| {
+            let (_, it) = X509Certificate::from_der(leaf(key)?).ok()?;
+            let kind = (self.rank(leaf(key)), it.subject().to_string(), it.issuer().to_string());
+            Some((kind, it.validity().not_after))
+        };
+        let (mut best, first) = keys.iter().enumerate().min_by_key(|it| self.rank(leaf(it.1)))?;
+        if let Some((kind, mut ends)) = describe(first) {
+            for (index, key) in keys.iter().enumerate() {
+                if let Some((_, later)) = describe(key).filter(|it| it.0 == kind && it.1 > ends) {
+                    (best, ends) = (index, later);
+                }
+            }
+        }
+        Some(keys.swap_remove(best))
     }
 }
 
@@ -241,15 +259,33 @@ fn pkcs12_keys(bytes: &[u8], password: Option<&Secret>, side: Side) -> Result<Ke
         KeyStoreEntry::PrivateKeyChain(it) => Some(it),
         _ => None,
     });
-    let found = keys.min_by_key(|it| side.rank(it.certs().first().map(|leaf| leaf.as_der())));
+    let found = side.choose(keys.collect(), |it| it.certs().first().map(|leaf| leaf.as_der()));
     let found = found.ok_or("it has no private key")?;
-    let chain: Vec<_> =
-        found.certs().iter().map(|c| CertificateDer::from(c.as_der().to_vec())).collect();
-    if chain.is_empty() {
-        return Err("its private key has no certificate".to_owned());
-    }
+    let leaf = found.certs().first().ok_or("its private key has no certificate")?;
+    let archive = Pkcs12Archive::from_pkcs12(bytes, password.map_or("", Secret::reveal));
+    let bags = archive.map_err(|error| error.to_string())?.certs;
+    let others = bags.iter().filter(|it| !it.trusted).map(|it| it.cert.as_der());
     let key = PrivatePkcs8KeyDer::from(found.key().as_der().to_vec()).into();
-    Ok(KeyMaterial { chain, key })
+    Ok(KeyMaterial { chain: chain_of(leaf.as_der(), others), key })
+}
+
+/// The leaf and its issuers. The library links them only by name, but a renewed authority may have kept its name.
+fn chain_of<'a>(
+    leaf: &'a [u8],
+    others: impl Iterator<Item = &'a [u8]>,
+) -> Vec<CertificateDer<'static>> {
+    let parse = |der: &'a [u8]| Some((der, X509Certificate::from_der(der).ok()?.1));
+    let mut others = Vec::from_iter(others.filter_map(parse));
+    let (mut chain, mut last) = (vec![leaf.to_vec().into()], parse(leaf));
+    while let Some((_, child)) = last.take().filter(|(_, it)| it.subject() != it.issuer()) {
+        let named = others.iter().enumerate().filter(|(_, (_, it))| it.subject() == child.issuer());
+        // If no signature can be verified here, the peer may still know its algorithm.
+        let issuer =
+            named.min_by_key(|(_, (_, it))| child.verify_signature(Some(it.public_key())).is_err());
+        last = issuer.map(|(index, _)| index).map(|index| others.remove(index));
+        chain.extend(last.iter().map(|(der, _)| der.to_vec().into()));
+    }
+    chain
 }
 
 fn pkcs12_trust(
@@ -282,7 +318,7 @@ fn jks_keys(
         Entry::Key { wrapped, chain } => Some((wrapped, chain)),
         Entry::Trusted(_) => None,
     });
-    let found = keys.min_by_key(|(_, chain)| side.rank(chain.first().map(Vec::as_slice)));
+    let found = side.choose(keys.collect(), |(_, chain)| chain.first().map(Vec::as_slice));
     let (wrapped, chain) = found.ok_or("it has no private key")?;
     let password = key_password.ok_or("its key is encrypted: set ssl.key.password")?;
     let key = jks::unwrap_key(&wrapped, password.reveal()).map_err(|e| e.to_string())?;
@@ -325,4 +361,23 @@ fn each_side_takes_its_own_valid_key() {
     let bytes = store.writer("").write().unwrap();
     let leaf = |side| pkcs12_keys(&bytes, None, side).unwrap().chain.remove(0);
     assert_eq!([Side::Server, Side::Client].map(leaf), [server, client]);
+}
+
+#[cfg(test)]
+#[test]
+fn chain_has_the_authority_that_signed() {
+    let params = |name: &str| {
+        let mut params = rcgen::CertificateParams::default();
+        params.distinguished_name.push(rcgen::DnType::CommonName, name);
+        params
+    };
+    let key = || rcgen::KeyPair::generate().unwrap();
+    let root = rcgen::CertifiedIssuer::self_signed(params("root"), key()).unwrap();
+    let [old, new] = [(); 2]
+        .map(|()| rcgen::CertifiedIssuer::signed_by(params("issuing"), key(), &root).unwrap());
+    let leaf = params("node").signed_by(&key(), &new).unwrap();
+    let all = [leaf.der(), old.der(), new.der(), root.der()];
+    let chain = chain_of(leaf.der(), all.into_iter().map(|it| &it[..]));
+    assert_eq!(chain, [leaf.der(), new.der(), root.der()].map(Clone::clone));
+    assert_eq!(chain_of(root.der(), all.into_iter().map(|it| &it[..])), [root.der().clone()]);
 }

@@ -10,7 +10,7 @@ use rcgen::ExtendedKeyUsagePurpose::ServerAuth;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair, date_time_ymd};
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Instant, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 type Authority = CertifiedIssuer<'static, KeyPair>;
 
@@ -83,6 +83,46 @@ fn stores_that_peers_would_refuse_do_not_replace_working_ones() {
             (is_used, is_used),
             "{name}"
         );
+    }
+}
+
+/// Loads a store with a key for each subject. Its certificate is valid for so many more seconds.
+fn load_several(home: &Path, all: [(&str, u64); 2]) -> ReloadingTlsConfig<rustls::ServerConfig> {
+    use p12_keystore::{Certificate, KeyStore, KeyStoreEntry, PrivateKey, PrivateKeyChain};
+    let (mut store, now) = (KeyStore::new(), SystemTime::UNIX_EPOCH.elapsed().unwrap());
+    for (alias, (subject, seconds)) in ["a", "b"].into_iter().zip(all) {
+        let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+        params.distinguished_name.push(rcgen::DnType::CommonName, subject);
+        params.not_after = date_time_ymd(1970, 1, 1) + now + Duration::from_secs(seconds);
+        let leaf = Certificate::from_der(params.self_signed(&key).unwrap().der()).unwrap();
+        let key = PrivateKey::from_der(&key.serialize_der()).unwrap();
+        let chain = PrivateKeyChain::new(alias.as_bytes(), key, [leaf]);
+        store.add_entry(alias, KeyStoreEntry::PrivateKeyChain(chain));
+    }
+    let path = home.join("keys.p12");
+    std::fs::write(&path, store.writer("").write().unwrap()).unwrap();
+    let get = |key: &str| (key == "ssl.keystore.location").then(|| path.display().to_string());
+    ReloadingTlsConfig::load(TlsSettings::read(&get, &mut Vec::new()), tls::server).unwrap()
+}
+
+#[test]
+fn renewal_in_the_same_store_is_used_at_once() {
+    let (home, now) = (tempfile::tempdir().unwrap(), SystemTime::UNIX_EPOCH.elapsed().unwrap());
+    let renewed = load_several(home.path(), [("c1", 10_000), ("c1", 90_000)]);
+    assert!(renewed.ends() >= Some(now.as_secs().cast_signed() + 90_000));
+    let other = load_several(home.path(), [("c1", 10_000), ("other", 90_000)]);
+    assert_eq!(other.subject().as_deref(), Some("CN=c1"), "its principal must not change");
+}
+
+#[test]
+fn expired_certificate_gives_way_to_another_in_the_same_store() {
+    let home = tempfile::tempdir().unwrap();
+    let config = load_several(home.path(), [("old", 4), ("new", 90_000)]);
+    let deadline = Instant::now() + 20 * RELOAD_INTERVAL;
+    while config.subject().as_deref() != Some("CN=new") {
+        assert!(Instant::now() < deadline, "it still uses {:?}", config.subject());
+        std::thread::sleep(RELOAD_INTERVAL / 100);
+        config.current();
     }
 }
 
