@@ -7,7 +7,9 @@ use crate::snapshots;
 use quorate_base::{Offset, OffsetAndEpoch, Uuid};
 use quorate_client::{LiveError, LiveImage, LiveOptions, Options};
 use quorate_config::table::is_hidden;
-use quorate_metadata::{Change, ConfigResourceKind, Image, Str};
+use quorate_metadata::{
+    Change, ConfigResource, ConfigResourceKind, Image, Str, config_record, is_removed_setting,
+};
 use quorate_storage::{BOOTSTRAP_SNAPSHOT_ID, parse_snapshot_file_name};
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -248,7 +250,8 @@ pub fn differences(a: &Image, b: &Image) -> Vec<Difference> {
         let (id, index) = it.key;
         of("partition", format!("{}-{index} ({id})", topic_name(id)), it)
     }));
-    all.extend(diff.configs().map(|it| Difference {
+    let configs = diff.configs().filter(|it| kept(it.key, it.old) != kept(it.key, it.new));
+    all.extend(configs.map(|it| Difference {
         kind: "config",
         key: format!("{:?}", it.key),
         a: it.old.map(|all| settings(it.key.kind, all)),
@@ -270,6 +273,12 @@ fn of<K, V: Debug>(kind: &'static str, key: String, it: Change<K, V>) -> Differe
     Difference { kind, key, a: it.old.map(text), b: it.new.map(text) }
 }
 
+/// The settings that every release of Kafka keeps. The content hash has only these.
+fn kept<'a>(of: &ConfigResource, all: Option<&'a BTreeMap<Str, Str>>) -> Vec<(&'a Str, &'a Str)> {
+    let is_kept = |(name, _): &(&Str, &Str)| !is_removed_setting(&config_record(of, name, None));
+    all.into_iter().flatten().filter(is_kept).collect()
+}
+
 /// The settings of one resource. Values that may be passwords are hidden.
 fn settings(kind: ConfigResourceKind, all: &BTreeMap<Str, Str>) -> String {
     let shown =
@@ -288,6 +297,16 @@ fn secret<K, V>(kind: &'static str, key: String, it: Change<K, V>) -> Difference
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn setting_that_kafka_drops_is_no_difference() {
+        let topic = ConfigResource { kind: ConfigResourceKind::Topic, name: "orders".into() };
+        let mut image = Image::empty();
+        for (name, count) in [("message.format.version", 0), ("retention.ms", 1)] {
+            image.apply(&config_record(&topic, &name.into(), Some(&"3".into()))).unwrap();
+            assert_eq!(differences(&Image::empty(), &image).len(), count, "{name}");
+        }
+    }
 
     #[test]
     fn settings_are_shown_without_passwords() {

@@ -7,7 +7,9 @@ use crate::replaced_log;
 use crate::snapshots::{self, SnapshotState};
 use crate::voters::{self, KRAFT_VERSION_MAX, VotersAt, voter_ids};
 use quorate_base::{Epoch, Offset, OffsetAndEpoch};
+use quorate_config::table::is_new_in_4_4;
 use quorate_metadata::{Image, Replayer, is_removed_setting, load_values};
+use quorate_protocol::MetadataRecord;
 use quorate_protocol::batch::{Batch, BatchErrorKind};
 use quorate_protocol::control::{ControlRecord, Voter, control_records};
 use quorate_storage::{BOOTSTRAP_SNAPSHOT_ID, EpochStart, FileDisk, has_kafka_run};
@@ -382,7 +384,8 @@ impl Scan<'_> {
         let difference = match &self.replay {
             Some(replay) if replay.at.offset == id.offset => {
                 let difference = replay.replayer.stable().diff(&image);
-                let mut all = difference.to_records().filter(|(it, _)| !is_removed_setting(it));
+                let is_of_kafka = state.cluster_id.is_none();
+                let mut all = difference.to_records().filter(|it| !may_differ(&it.0, is_of_kafka));
                 all.next().map(|(first, _)| (1 + all.take(999).count(), first.name()))
             }
             // The log starts here, or the log before it is damaged.
@@ -515,4 +518,24 @@ impl Scan<'_> {
     fn note(&mut self, place: Location, kind: Kind) {
         self.findings.push(Finding { place, kind });
     }
+}
+
+/// Whether a healthy snapshot can differ from the log by this change. Kafka 4.3 leaves out the settings that it does not know.
+fn may_differ(change: &MetadataRecord, is_of_kafka: bool) -> bool {
+    let lacks_new_setting = matches!(change, MetadataRecord::Config(it)
+        if it.value.is_none() && is_new_in_4_4(&it.name));
+    is_removed_setting(change) || is_of_kafka && lacks_new_setting
+}
+
+#[cfg(test)]
+#[test]
+fn only_kafkas_snapshot_may_lack_a_setting_of_4_4() {
+    use quorate_metadata::{ConfigResource, ConfigResourceKind, config_record};
+    let topic = ConfigResource { kind: ConfigResourceKind::Topic, name: "orders".into() };
+    let change = |name: &str, value| config_record(&topic, &name.into(), value);
+    let (new, other_value) = ("max.decompressed.message.bytes", "5".into());
+    assert!(may_differ(&change(new, None), true));
+    assert!(!may_differ(&change(new, None), false));
+    assert!(!may_differ(&change(new, Some(&other_value)), true));
+    assert!(!may_differ(&change("retention.ms", None), true));
 }
