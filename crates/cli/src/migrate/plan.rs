@@ -1,7 +1,7 @@
 //! `quorate migrate plan`: collects what a plan is made from, and prints it.
 
 use super::directories::directories;
-use super::stores::unreadable_for_kafka;
+use super::stores::{doubtful_for_kafka, unreadable_for_kafka};
 use crate::args::Parsed;
 use crate::failure::Failure;
 use crate::quorum::leader::quorum_of;
@@ -51,6 +51,7 @@ pub fn run(args: &Parsed) -> Result<(), Failure> {
         }
         if to_kafka {
             file.unreadable_for_kafka = unreadable_for_kafka(config);
+            file.risks.extend(doubtful_for_kafka(config));
         }
     }
     for file in files.iter_mut().filter(|it| !to_kafka && it.is_formatted()) {

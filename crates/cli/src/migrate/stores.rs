@@ -1,4 +1,4 @@
-//! Finds the stores and cipher suites that Quorate accepts, and Kafka does not. Source: Kafka 4.3 on Java 17, with RSA keys.
+//! Finds the stores and cipher suites that Quorate accepts, and Kafka does not. Source: Kafka 4.3 on Java 17 and 25, with RSA keys.
 
 use quorate_config::ServerConfig;
 use quorate_config::connection::TlsSettings;
@@ -24,13 +24,11 @@ fn obstacle(tls: &TlsSettings) -> Option<&'static str> {
         );
     }
     let source = tls.keys.as_ref()?;
-    let pem = match source {
+    match source {
         StoreSource::File { kind: StoreKind::Pem, password: Some(_), .. } => {
             return Some("it allows no ssl.keystore.password for PEM. Remove that setting");
         }
-        StoreSource::File { kind: StoreKind::Pem, path, .. } => {
-            String::from_utf8_lossy(&quorate_security::files::read(path).ok()?).into_owned()
-        }
+        StoreSource::File { kind: StoreKind::Pem, .. } | StoreSource::Inline { .. } => {}
         StoreSource::File { password: None, .. } => {
             return Some("it needs ssl.keystore.password. Give the store a password");
         }
@@ -42,19 +40,53 @@ fn obstacle(tls: &TlsSettings) -> Option<&'static str> {
             return is_stale
                 .then_some("ssl.key.password does not open the key. Remove that setting");
         }
-        StoreSource::Inline { key, .. } => key.as_ref()?.reveal().to_owned(),
-    };
+    }
+    let pem = pem_text(source)?;
     if pem.contains("BEGIN RSA PRIVATE KEY") || pem.contains("BEGIN EC PRIVATE KEY") {
         return Some(
             "it reads only PKCS#8 keys. Convert the key with openssl pkcs8 -topk8 -nocrypt",
         );
     }
-    if pem.contains("BEGIN PRIVATE KEY") && tls.key_password.is_some() {
-        return Some("with ssl.key.password, it expects an encrypted key. Remove that setting");
+    (pem.contains("BEGIN PRIVATE KEY") && tls.key_password.is_some())
+        .then_some("with ssl.key.password, it expects an encrypted key. Remove that setting")
+}
+
+/// A warning for each setting that works only with some releases of Java.
+pub fn doubtful_for_kafka(config: &ServerConfig) -> Vec<String> {
+    let listeners = config.security.listeners.iter();
+    let secured = listeners.filter_map(|(name, it)| Some((name, it.tls.as_ref()?)));
+    let texts = secured.map(|(name, tls)| (name, doubts(tls)));
+    texts
+        .flat_map(|(name, all)| all.into_iter().map(move |it| format!("listener {name}: {it}")))
+        .collect()
+}
+
+fn doubts(tls: &TlsSettings) -> Vec<String> {
+    let mut found = Vec::new();
+    let known = quorate_security::tls::cipher_suites();
+    for suite in tls.cipher_suites.iter().filter(|it| !known.contains(it)) {
+        found.push(format!(
+            "Quorate ignores {suite} in ssl.cipher.suites. If Java does not know that name, Kafka accepts no connection"
+        ));
     }
-    let has_pbes2 = pem.contains("BEGIN ENCRYPTED PRIVATE KEY")
-        && load_keys(source, tls.key_password.as_ref(), Side::Server).is_ok();
-    has_pbes2.then_some("on Java 17, it cannot decrypt this kind of key (PBES2). Use a PKCS12 store, which works with both")
+    // Quorate itself reads no other scheme than PBES2.
+    let pem = tls.keys.as_ref().and_then(pem_text).unwrap_or_default();
+    if pem.contains("BEGIN ENCRYPTED PRIVATE KEY") {
+        found.push(
+            "Kafka can decrypt this kind of key (PBES2) on Java 25, but does not start on Java 17. A PKCS12 store works with both".to_owned(),
+        );
+    }
+    found
+}
+
+fn pem_text(source: &StoreSource) -> Option<String> {
+    match source {
+        StoreSource::File { kind: StoreKind::Pem, path, .. } => {
+            Some(String::from_utf8_lossy(&quorate_security::files::read(path).ok()?).into_owned())
+        }
+        StoreSource::File { .. } => None,
+        StoreSource::Inline { key, .. } => Some(key.as_ref()?.reveal().to_owned()),
+    }
 }
 
 #[cfg(test)]
@@ -97,4 +129,21 @@ fn passwords_and_suites_that_only_quorate_accepts_are_named() {
     {
         assert!(of(&[password, wrong]).contains(wrong.0));
     }
+}
+
+#[cfg(test)]
+#[test]
+fn what_depends_on_java_is_only_a_warning() {
+    let settings = [
+        ("ssl.keystore.type", "PEM"),
+        ("ssl.keystore.certificate.chain", "-----BEGIN CERTIFICATE-----"),
+        ("ssl.keystore.key", "-----BEGIN ENCRYPTED PRIVATE KEY-----"),
+        ("ssl.key.password", "secret"),
+        ("ssl.cipher.suites", "TLS_AES_256_GCM_SHA384,TLS_AES_128_CCM_SHA256"),
+    ];
+    let get = |key: &str| settings.iter().find(|it| it.0 == key).map(|it| it.1.to_owned());
+    let tls = TlsSettings::read(&get, &mut Vec::new());
+    assert_eq!(obstacle(&tls), None);
+    let [suite, key] = &doubts(&tls)[..] else { panic!("{:?}", doubts(&tls)) };
+    assert!(suite.contains("TLS_AES_128_CCM_SHA256") && key.contains("Java 17"), "{suite} {key}");
 }
