@@ -487,7 +487,7 @@ impl AsFollower<'_> {
             // after a snapshot hides that.
             let why = format!(
                 "this node has refused its quorum's log before, and a snapshot has replaced the records to compare. \
-                 Records up to {} are committed here. This node keeps its log and does not follow. {AFTER_RECOVERY}",
+                 Its first warning says why. Records up to {} are committed here. This node keeps its log and does not follow. {AFTER_RECOVERY}",
                 self.committed_floor()
             );
             self.refuse_leader(cx);
