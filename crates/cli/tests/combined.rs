@@ -189,6 +189,20 @@ fn only_a_second_signal_kills_the_broker() {
 }
 
 #[test]
+fn closed_terminal_does_not_kill_a_broker_that_stops() {
+    let node = Combined::formatted();
+    node.script("hold", "");
+    let server = node.start();
+    let broker = node.await_broker(0);
+    signal("-TERM", server.0.id());
+    node.await_text("terms", &broker.to_string());
+    signal("-HUP", server.0.id());
+    wait_for("the controller still decides", || decides(&node.address).then_some(()));
+    fs::remove_file(node.path("hold")).unwrap();
+    assert_eq!(server.exit_code(), Some(0));
+}
+
+#[test]
 fn controller_runs_without_the_brokers_directory() {
     let node = Combined::formatted();
     fs::remove_file(node.path("data/meta.properties")).unwrap();

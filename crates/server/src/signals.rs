@@ -35,8 +35,8 @@ pub(crate) fn exit_on_signal(runtime: &Runtime) -> Option<AbortHandle> {
     Some(task.abort_handle())
 }
 
-/// SIGTERM, SIGINT and SIGHUP start a clean shutdown: a leader resigns first. A second signal ends the process
-/// within seconds. The handlers are installed when this returns, and so before the server says that it is ready.
+/// SIGTERM, SIGINT and SIGHUP start a clean shutdown: a leader resigns first. A later SIGTERM or SIGINT ends
+/// the process within seconds. The handlers are installed when this returns, and so before the server says that it is ready.
 pub(crate) fn shut_down_on_signal(
     runtime: &Runtime,
     core: CoreQueue,
@@ -73,7 +73,8 @@ async fn handle(
         tokio::select! {
             _ = term.recv() => {}
             _ = int.recv() => {}
-            Some(()) = async { hup.as_mut()?.recv().await } => {}
+            // A terminal that closes can send two: one from its shell, and one from the kernel.
+            Some(()) = async { hup.as_mut()?.recv().await }, if times == 0 => {}
         }
         if times == 0 {
             tracing::info!("received a stop signal, shutting down (a leader resigns first)");
