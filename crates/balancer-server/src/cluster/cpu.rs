@@ -16,6 +16,8 @@ use std::time::{Duration, Instant};
 const TOPICS: [&str; 2] = ["__CruiseControlMetrics", "strimzi.cruisecontrol.metrics"];
 /// The reporter writes every minute.
 const REPORTED_SINCE_MS: i64 = 150_000;
+/// After this time without a new value, the estimate replaces a broker's usage.
+const KEPT_FOR: Duration = Duration::from_secs(600);
 /// The time limit for one reading. A large cluster reports many metrics that are not needed here.
 const READING: Duration = Duration::from_secs(5);
 /// The metric of the JVM's exporters: the total CPU time of the process.
@@ -46,7 +48,8 @@ pub struct CpuReader {
     positions: BTreeMap<i32, Offset>,
     /// The total CPU time at the last reading, in seconds.
     exported: BTreeMap<NodeId, (Instant, f64)>,
-    known: BTreeMap<NodeId, CpuUsage>,
+    /// The newest usage, and when it was read.
+    known: BTreeMap<NodeId, (Instant, CpuUsage)>,
 }
 
 impl CpuReader {
@@ -75,7 +78,12 @@ impl CpuReader {
             }
         }
         self.known.retain(|id, _| state.brokers.get(id).is_some_and(|it| it.is_alive));
-        self.known.clone()
+        self.recent(Instant::now())
+    }
+
+    fn recent(&self, now: Instant) -> BTreeMap<NodeId, CpuUsage> {
+        let recent = self.known.iter().filter(|(_, (at, _))| now < *at + KEPT_FOR);
+        recent.map(|(id, (_, usage))| (*id, *usage)).collect()
     }
 
     fn read_reports(&mut self, topic: &str, partitions: i32) -> Result<(), ClientError> {
@@ -89,8 +97,8 @@ impl CpuReader {
             let partition = (topic.to_owned(), number);
             let mut offset = |at| brokers.offset(&partition, at, Isolation::ReadUncommitted);
             let end = offset(OffsetAt::End)?.unwrap_or(0);
-            let mut position = match self.positions.get(&number) {
-                Some(position) => *position,
+            let mut position = match saved_position(&self.positions, number, end) {
+                Some(position) => position,
                 None => offset(OffsetAt::Timestamp(wall_ms() - REPORTED_SINCE_MS))?.unwrap_or(end),
             };
             // A batch that cannot be read is not tried again.
@@ -103,7 +111,8 @@ impl CpuReader {
                 position = fetched.next_offset;
                 let values = fetched.records.iter().filter_map(|it| it.value.as_deref());
                 let shares = values.filter_map(reported_cpu);
-                self.known.extend(shares.map(|(broker, share)| (broker, CpuUsage::Share(share))));
+                let now = Instant::now();
+                self.known.extend(shares.map(|(id, share)| (id, (now, CpuUsage::Share(share)))));
             }
             // Skips the records that were not read in time. They would be too old at the next reading.
             self.positions.insert(number, if position < end { end } else { position });
@@ -133,11 +142,16 @@ impl CpuReader {
             if let Some((at, earlier)) = before.filter(|(_, earlier)| *earlier <= seconds) {
                 let passed = now.duration_since(at).as_secs_f64();
                 if passed > 0.0 {
-                    self.known.insert(id, CpuUsage::Cores((seconds - earlier) / passed));
+                    self.known.insert(id, (now, CpuUsage::Cores((seconds - earlier) / passed)));
                 }
             }
         }
     }
+}
+
+/// Where the last reading of a partition has stopped. `None` if that is behind its `end`, as in a topic that was created again.
+fn saved_position(positions: &BTreeMap<i32, Offset>, number: i32, end: Offset) -> Option<Offset> {
+    positions.get(&number).copied().filter(|it| *it <= end)
 }
 
 /// The broker and its CPU usage, if this is such a record of the reporter. All numbers are big-endian: the class (0 for
@@ -229,5 +243,13 @@ mod tests {
         let usage = reader.read(&state);
         assert!(matches!(usage[&NodeId(3)], CpuUsage::Cores(cores) if cores > 1.0), "{usage:?}");
         exporter.join().unwrap();
+        assert_eq!(reader.recent(Instant::now() + KEPT_FOR), BTreeMap::new(), "it is too old");
+    }
+
+    #[test]
+    fn position_in_a_former_topic_is_forgotten() {
+        let positions = BTreeMap::from([(0, 500)]);
+        let found = [900, 500, 3].map(|end| saved_position(&positions, 0, end));
+        assert_eq!(found, [Some(500), Some(500), None]);
     }
 }
