@@ -9,7 +9,7 @@ use crate::log::{self, Part};
 use crate::log_state::LogState;
 use crate::loose_batches::{self, LooseBatch};
 use quorate_base::{Offset, OffsetAndEpoch};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 /// The end of a batch or of a snapshot.
@@ -154,14 +154,41 @@ impl Checksums {
     }
 }
 
+/// The log of a directory, read as far as `others` can replace its damaged parts.
+pub(crate) fn continued(
+    mut found: Inspection,
+    others: &[&LogState],
+    stop_at: Option<Offset>,
+) -> LogState {
+    if is_interrupted(&found)
+        && let Some(route) = route(&found.log, others)
+    {
+        continue_log(&mut found, route, stop_at);
+    }
+    found.log
+}
+
+/// Whether the files of a damaged log have a batch from an offset on that `other` lacks, and that no snapshot has replaced there.
+pub(crate) fn has_unread_batch(log: &LogState, from: Offset, other: &LogState) -> bool {
+    let batches = |log: &LogState| {
+        let all = log.segments.iter();
+        let all = all.flat_map(|it| loose_batches::of_segment(&it.path, it.base_offset));
+        BTreeSet::from_iter(
+            all.filter(|it| it.base >= from.max(other.start)).map(|it| (it.end, it.crc)),
+        )
+    };
+    let unread = if log.damaged.is_some() { batches(log) } else { BTreeSet::new() };
+    !unread.is_empty() && !unread.is_subset(&batches(other))
+}
+
 /// Replaces the inspected log by that of the route, if that is better. The log still counts as damaged.
-pub(crate) fn continue_log(found: &mut Inspection, route: Route) {
+pub(crate) fn continue_log(found: &mut Inspection, route: Route, stop_at: Option<Offset>) {
     let old = &found.log;
     let snapshots = old.snapshots.iter().map(|it| (it.id, it.path.clone())).chain(route.snapshot);
     let mut snapshots = Vec::from_iter(BTreeMap::from_iter(snapshots));
     snapshots.sort_by_key(|(id, _)| id.offset);
     let mut findings = Vec::new();
-    let new = log::scan(&route.parts, &snapshots, None, found.committed, &mut findings);
+    let new = log::scan(&route.parts, &snapshots, stop_at, found.committed, &mut findings);
     if (new.image.is_some(), new.end) <= (old.image.is_some(), old.end) {
         return;
     }

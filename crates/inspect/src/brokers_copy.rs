@@ -1,6 +1,7 @@
 //! Whether a broker's copy of the metadata log has changes that its quorum has lost. Kafka's broker truncates its copy for any
 //! leader, and sets aside the partitions that the leader does not know.
 
+use crate::behind_damage::{continued, has_unread_batch};
 use crate::copies::foreign_snapshot;
 use crate::{InspectOptions, Inspection, LogState, Relation, compare_logs, differences, inspect};
 use quorate_base::{Epoch, NodeId, Offset, OffsetAndEpoch, RECOVERY_EPOCH_GAP, Uuid};
@@ -49,22 +50,37 @@ impl BrokersCopy {
         fetch_timeout: Duration,
     ) -> BrokersCopy {
         let Some(first) = broker_dirs.first() else { return BrokersCopy::NothingMore };
-        let copy = inspect(&InspectOptions::of(first)).log;
-        if copy.end.offset == 0 && !copy.names_voter(broker) {
+        let found = inspect(&InspectOptions::of(first));
+        let on_disk = found.log.clone();
+        if on_disk.end.offset == 0 && on_disk.damaged.is_none() && !on_disk.names_voter(broker) {
             return BrokersCopy::NothingMore;
         }
         let own = inspect(&InspectOptions::of(controller_dir));
+        // Kafka cuts a log at its damage, but a recovery can fill the gap.
+        let copy = continued(found, &[&own.log], None);
         let relation = compare_logs(&copy, &own.log);
         // A broker that was once a voter passes that part of the quorum's log when it fetches it again.
         if copy.names_voter(broker) && relation != Relation::Copies {
             return BrokersCopy::OwnQuorum;
         }
         if was_rebuilt_since(&own, copy.end.epoch) {
-            return BrokersCopy::BeforeRebuild { end: copy.end, files: newest_files(&copy) };
+            return BrokersCopy::BeforeRebuild { end: copy.end, files: newest_files(&on_disk) };
         }
         let own = own.log;
-        let judge = |from| judge_end(broker, broker_dirs, &copy, from, fetch_timeout);
-        match relation {
+        let changes = |from| BrokersCopy::Changes {
+            written_ms: copy.written_ms(),
+            from,
+            files: newest_files(&on_disk),
+        };
+        let judge = |from| {
+            let found = judge_changes(broker, broker_dirs, &copy, &[&own], from);
+            match proof_of_commit(&copy, from, &found, fetch_timeout) {
+                Some(proof) => BrokersCopy::Committed(proof),
+                None if matches!(found, Changes::None) => BrokersCopy::NothingMore,
+                None => changes(from),
+            }
+        };
+        let readable = match relation {
             Relation::Different(at) => {
                 BrokersCopy::Committed(format!("it has another record at {at}"))
             }
@@ -78,6 +94,12 @@ impl BrokersCopy {
             _ if let Some(id) = foreign_snapshot(&copy, &own) => judge(id.offset - 1),
             _ if copy.end.offset > own.end.offset => judge(own.end.offset),
             _ => BrokersCopy::NothingMore,
+        };
+        match readable {
+            BrokersCopy::NothingMore if has_unread_batch(&on_disk, copy.end.offset, &own) => {
+                changes(copy.end.offset)
+            }
+            other => other,
         }
     }
 }
@@ -106,29 +128,25 @@ fn is_of_topic(folder: &Path, id: Uuid) -> bool {
     text.is_ok_and(|it| topic_in_partition_metadata(&it) == Some(&id.to_string()))
 }
 
-/// Judges the records from an offset on. A broker takes snapshots only of committed records.
-fn judge_end(
-    broker: NodeId,
-    dirs: &[PathBuf],
+/// What shows that the records from an offset on were committed. A broker takes snapshots only of committed records.
+fn proof_of_commit(
     copy: &LogState,
     from: Offset,
+    changes: &Changes,
     fetch_timeout: Duration,
-) -> BrokersCopy {
+) -> Option<String> {
     if let Some(snapshot) = copy.snapshots.iter().find(|it| it.id.offset > from) {
-        return BrokersCopy::Committed(format!("it has a snapshot at {}", snapshot.id));
+        return Some(format!("it has a snapshot at {}", snapshot.id));
     }
-    match judge_changes(broker, dirs, copy, from) {
-        Changes::None => BrokersCopy::NothingMore,
-        Changes::Committed(proof) => BrokersCopy::Committed(format!("the broker {proof}")),
-        Changes::Lasting { time, protect } if is_worth_a_wait(time, protect, fetch_timeout) => {
-            BrokersCopy::Committed(format!(
+    match changes {
+        Changes::Committed(proof) => Some(format!("the broker {proof}")),
+        &Changes::Lasting { time, protect } if is_worth_a_wait(time, protect, fetch_timeout) => {
+            Some(format!(
                 "the broker has later records of {} s, with a smaller ISR or another retention",
                 time.as_secs()
             ))
         }
-        Changes::Unproven | Changes::Lasting { .. } => {
-            BrokersCopy::Changes { written_ms: copy.written_ms(), from, files: newest_files(copy) }
-        }
+        Changes::None | Changes::Unproven | Changes::Lasting { .. } => None,
     }
 }
 
@@ -147,14 +165,17 @@ pub(crate) enum Changes {
 }
 
 /// Judges the records from an offset on. The first of `dirs` has the log. A broker applies only committed records to its partitions.
+/// `others` can replace its damaged parts.
 pub(crate) fn judge_changes(
     broker: NodeId,
     dirs: &[PathBuf],
     copy: &LogState,
+    others: &[&LogState],
     from: Offset,
 ) -> Changes {
+    let earlier = inspect(&InspectOptions { stop_at: Some(from), ..InspectOptions::of(&dirs[0]) });
     let earlier =
-        inspect(&InspectOptions { stop_at: Some(from), ..InspectOptions::of(&dirs[0]) }).log;
+        if others.is_empty() { earlier.log } else { continued(earlier, others, Some(from)) };
     let Some((before, after)) = earlier.image.as_ref().zip(copy.image.as_ref()) else {
         return Changes::Unproven;
     };
@@ -245,7 +266,10 @@ fn new_folder(broker: NodeId, dirs: &[PathBuf], before: &Image, after: &Image) -
 fn newest_files(log: &LogState) -> Vec<PathBuf> {
     let snapshot = log.snapshots.iter().max_by_key(|it| it.id.offset);
     let from = snapshot.map_or(0, |it| it.id.offset);
-    let segments = log.segments.iter().filter(|it| it.end_offset > from).map(|it| &it.path);
+    // After damage, the ends of the segments are unknown.
+    let is_unread = |path| log.damaged.as_ref().is_some_and(|(damaged, _)| path >= damaged);
+    let segments = log.segments.iter().filter(|it| it.end_offset > from || is_unread(&it.path));
+    let segments = segments.map(|it| &it.path);
     segments.chain(snapshot.map(|it| &it.path)).cloned().collect()
 }
 

@@ -160,7 +160,7 @@ fn continue_damaged_logs(candidates: &mut [Candidate]) {
         .map(|it| behind_damage::is_interrupted(&it.inspection).then(|| route(it))?);
     for (route, it) in Vec::from_iter(routes).into_iter().zip(candidates) {
         if let Some(route) = route {
-            behind_damage::continue_log(&mut it.inspection, route);
+            behind_damage::continue_log(&mut it.inspection, route, None);
         }
     }
 }

@@ -54,7 +54,7 @@ fn later_commit(it: &Candidate, end: OffsetAndEpoch) -> Option<String> {
     if snapshots.chain(it.inspection.committed).any(|committed| committed > end) {
         return Some("knows later records that were committed".to_owned());
     }
-    let judge = || judge_changes(it.key.id, from_ref(&it.directory), log, end.offset);
+    let judge = || judge_changes(it.key.id, from_ref(&it.directory), log, &[], end.offset);
     match (log.end > end).then(judge)? {
         Changes::Committed(proof) => Some(proof),
         Changes::Lasting { .. } => Some("has later records of more than a minute".to_owned()),
