@@ -203,6 +203,33 @@ fn closed_terminal_does_not_kill_a_broker_that_stops() {
 }
 
 #[test]
+fn brokers_disk_of_another_cluster_is_named() {
+    const OTHER: &str = "MkU3OEVBNTcwNTJENDM2Qg";
+    let node = Combined::formatted();
+    let foreign = node.read("data/meta.properties").replace(CLUSTER, OTHER);
+    fs::write(node.path("data/meta.properties"), foreign).unwrap();
+    let _server = node.start();
+    node.await_text("log", &format!("data belongs to cluster {OTHER}, but"));
+    assert_eq!(node.read("starts"), "");
+}
+
+#[test]
+fn broker_is_restarted_after_the_program_was_removed() {
+    let node = Combined::formatted();
+    let program = node.path("old-release");
+    // With a file that this process has open for writing, the start could fail.
+    let copied = Command::new("cp").args([env!("CARGO_BIN_EXE_quorate"), &program]).status();
+    assert!(copied.unwrap().success());
+    let mut command = Command::new(&program);
+    command.args(["server", &node.path("node")]).stdout(Stdio::null()).stderr(Stdio::null());
+    let _server = Process(command.spawn().unwrap());
+    let first = node.await_broker(0);
+    fs::remove_file(program).unwrap();
+    signal("-KILL", first);
+    assert_ne!(node.await_broker(1), first);
+}
+
+#[test]
 fn controller_runs_without_the_brokers_directory() {
     let node = Combined::formatted();
     fs::remove_file(node.path("data/meta.properties")).unwrap();

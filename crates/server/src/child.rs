@@ -11,7 +11,9 @@ const CHECK: Duration = Duration::from_millis(50);
 /// A command that runs this program again. It finds this process's id in the variable `parent`, so that it can end with it.
 pub(crate) fn own_program(parent: &str) -> Result<Command, String> {
     let program = std::env::current_exe().map_err(|why| format!("no program: {why}"))?;
-    let mut command = Command::new(quorate_config::installed_program(program));
+    // An upgrade may have removed the folder of this release. The kernel still has the running program.
+    let installed = Some(quorate_config::installed_program(program)).filter(|it| it.exists());
+    let mut command = Command::new(installed.unwrap_or_else(|| "/proc/self/exe".into()));
     command.env(parent, std::process::id().to_string());
     Ok(command)
 }

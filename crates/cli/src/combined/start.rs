@@ -44,6 +44,7 @@ pub fn check_start(node: &CombinedNode) -> Result<BrokerCheck, Failure> {
             super::check(node).map_err(|it| it.message)?;
             is_checked.set(true);
         }
+        check_cluster(node)?;
         protect_brokers_copy(node)
     }))
 }
@@ -95,6 +96,20 @@ fn no_program(node: &CombinedNode) -> String {
         node.broker.file(),
         node.command.display()
     )
+}
+
+/// The log of another cluster would look like newer metadata, and the advice for that would replace the controller's directory.
+fn check_cluster(node: &CombinedNode) -> Result<(), String> {
+    let cluster = |dir| Some(MetaProperties::load(&FileDisk, dir).ok()??.cluster_id);
+    let (of_broker, of_controller) = (&node.broker_dirs[0], &node.controller_dir);
+    match cluster(of_broker).zip(cluster(of_controller)) {
+        Some((theirs, own)) if theirs != own => Err(format!(
+            "{} belongs to cluster {theirs}, but {} to cluster {own}. Mount the right disk. Do not format either of them",
+            of_broker.display(),
+            of_controller.display()
+        )),
+        _ => Ok(()),
+    }
 }
 
 fn protect_brokers_copy(node: &CombinedNode) -> Result<Option<String>, String> {
