@@ -74,7 +74,10 @@ impl Combined {
     }
 
     fn start(&self) -> Process {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
+        self.start_with(Command::new(env!("CARGO_BIN_EXE_quorate")))
+    }
+
+    fn start_with(&self, mut command: Command) -> Process {
         command.args(["server", &self.path("node")]).env_remove("RUST_LOG").stdout(Stdio::null());
         Process(command.stderr(File::create(self.path("log")).unwrap()).spawn().unwrap())
     }
@@ -192,12 +195,15 @@ fn only_a_second_signal_kills_the_broker() {
 fn closed_terminal_does_not_kill_a_broker_that_stops() {
     let node = Combined::formatted();
     node.script("hold", "");
-    let server = node.start();
+    // The tests themselves may run under nohup.
+    let mut command = Command::new("env");
+    command.args(["--default-signal=HUP", env!("CARGO_BIN_EXE_quorate")]);
+    let server = node.start_with(command);
     let broker = node.await_broker(0);
-    signal("-TERM", server.0.id());
+    signal("-HUP", server.0.id());
     node.await_text("terms", &broker.to_string());
     signal("-HUP", server.0.id());
-    wait_for("the controller still decides", || decides(&node.address).then_some(()));
+    node.await_text("log", "ignoring SIGHUP");
     fs::remove_file(node.path("hold")).unwrap();
     assert_eq!(server.exit_code(), Some(0));
 }
@@ -220,9 +226,7 @@ fn broker_is_restarted_after_the_program_was_removed() {
     // With a file that this process has open for writing, the start could fail.
     let copied = Command::new("cp").args([env!("CARGO_BIN_EXE_quorate"), &program]).status();
     assert!(copied.unwrap().success());
-    let mut command = Command::new(&program);
-    command.args(["server", &node.path("node")]).stdout(Stdio::null()).stderr(Stdio::null());
-    let _server = Process(command.spawn().unwrap());
+    let _server = node.start_with(Command::new(&program));
     let first = node.await_broker(0);
     fs::remove_file(program).unwrap();
     signal("-KILL", first);

@@ -73,8 +73,13 @@ async fn handle(
         tokio::select! {
             _ = term.recv() => {}
             _ = int.recv() => {}
-            // A terminal that closes can send two: one from its shell, and one from the kernel.
-            Some(()) = async { hup.as_mut()?.recv().await }, if times == 0 => {}
+            Some(()) = async { hup.as_mut()?.recv().await } => {
+                // A terminal that closes can send two: one from its shell, and one from the kernel.
+                if times > 0 {
+                    tracing::info!("ignoring SIGHUP: the shutdown has already begun");
+                    continue;
+                }
+            }
         }
         if times == 0 {
             tracing::info!("received a stop signal, shutting down (a leader resigns first)");
