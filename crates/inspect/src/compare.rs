@@ -273,7 +273,7 @@ fn of<K, V: Debug>(kind: &'static str, key: String, it: Change<K, V>) -> Differe
     Difference { kind, key, a: it.old.map(text), b: it.new.map(text) }
 }
 
-/// The settings that every release of Kafka keeps. The content hash has only these.
+/// The settings without those that Kafka has removed. The content hash has only these.
 fn kept<'a>(of: &ConfigResource, all: Option<&'a BTreeMap<Str, Str>>) -> Vec<(&'a Str, &'a Str)> {
     let is_kept = |(name, _): &(&Str, &Str)| !is_removed_setting(&config_record(of, name, None));
     all.into_iter().flatten().filter(is_kept).collect()
