@@ -8,7 +8,9 @@ use quorate_client::{Admin, NewTopic};
 fn recover_first(all: &[Controller]) -> Vec<Server> {
     let mut servers: Vec<_> = all.iter().map(Controller::start).collect();
     all.iter().for_each(Controller::await_ready);
-    drop(servers.remove(0));
+    let first = servers.remove(0);
+    first.signal("TERM");
+    first.end();
     await_change(&all[1..]);
     let alone = Node::voter(1, &format!("1@{}", all[0].address));
     let (dir, file) = (all[0].node.dir().display().to_string(), alone.file());
@@ -38,7 +40,9 @@ fn await_warning(controller: &Controller) {
 
 #[test]
 fn unused_recovery_leaves_the_majority_working() {
-    let all = three_with(&[], &[]);
+    // An election while the recovered node leads would stop the majority (`limits.md`). A busy machine must not cause one.
+    let patient = ["quorate.fast.failover=false", "controller.quorum.fetch.timeout.ms=6000"];
+    let all = three_with(&[], &patient);
     let _majority = recover_first(&all);
     let alone = start_alone(&all, &[]);
     await_warning(&all[0]);

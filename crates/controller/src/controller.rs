@@ -151,6 +151,11 @@ impl Controller {
         self.timeline.loads().total().record_bytes
     }
 
+    /// True if this request is decided, and its response only waits for a commit.
+    pub fn holds_response(&self, token: RequestId) -> bool {
+        self.timeline.holds_reply(token)
+    }
+
     /// How many steps it has made.
     pub fn steps(&self) -> StepCount {
         self.backlog.steps

@@ -135,6 +135,11 @@ impl Timeline {
         }
     }
 
+    /// Whether [`Timeline::reply`] keeps the response to this request.
+    pub(crate) fn holds_reply(&self, token: RequestId) -> bool {
+        self.in_flight.iter().flat_map(|it| &it.replies).any(|(reply, _)| reply.token == token)
+    }
+
     /// Drops the response to a client that has left. Its request no longer counts against any memory budget.
     pub(crate) fn cancel(&mut self, token: RequestId) {
         for append in &mut self.in_flight {

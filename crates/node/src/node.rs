@@ -342,12 +342,15 @@ impl Node {
         self.step_raft(now, event);
     }
 
-    /// Whether the controller's last step has refused this request, or found nothing to change. One that waits may still write records.
+    /// Whether the controller's last step has refused this request, or found nothing to change. An undecided one may still write records.
     fn has_ended_without_records(&self, request: RequestId) -> bool {
         let is_response =
             |it: &_| matches!(it, ControllerAction::Respond { token, .. } if *token == request);
         let appends = |it: &_| matches!(it, ControllerAction::Append { .. });
-        self.from_controller.iter().any(is_response) && !self.from_controller.iter().any(appends)
+        // Even a refusal waits for the commit of earlier records, such as this node's own registration.
+        let is_decided =
+            self.from_controller.iter().any(is_response) || self.controller.holds_response(request);
+        is_decided && !self.from_controller.iter().any(appends)
     }
 
     fn on_peer_response(&mut self, now: Now, rpc: u64, result: Result<AnyResponse, RpcFailure>) {

@@ -4,3 +4,4 @@ mod forwarded_changes;
 mod new_voters;
 mod single_voter;
 mod two_voters;
+mod unused_log;
