@@ -12,6 +12,8 @@ use std::time::Duration;
 pub struct ControllerConfig {
     /// `node.id`.
     pub node_id: NodeId,
+    /// The id of the metadata directory. It tells two nodes with the same `node.id` apart.
+    pub directory_id: Uuid,
     /// The cluster id, as formatted.
     pub cluster_id: Str,
     /// Settings for brokers, topics and tokens.
@@ -65,6 +67,7 @@ impl Default for ControllerConfig {
     fn default() -> Self {
         ControllerConfig {
             node_id: NodeId(-1),
+            directory_id: Uuid::ZERO,
             cluster_id: Str::from(""),
             settings: ControllerSettings::default(),
             min_isr_of_brokers: BTreeMap::new(),

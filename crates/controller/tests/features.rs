@@ -528,7 +528,14 @@ fn api_versions_rejects_invalid_clients() {
         node_id: 1,
         ..good.clone()
     };
+    let at_disk = |id: u128| {
+        let unknown_tags =
+            quorate_protocol::own_tags::wanted_directory(quorate_base::Uuid::from_u128(id));
+        ApiVersionsRequest { unknown_tags, ..at_home.clone() }
+    };
     let rows = [
+        (at_disk(0), 5, ErrorCode::None),
+        (at_disk(7), 5, ErrorCode::RebootstrapRequired),
         (bad_name.clone(), 2, ErrorCode::None),
         (bad_name, 3, ErrorCode::InvalidRequest),
         (other_cluster, 5, ErrorCode::RebootstrapRequired),

@@ -1,5 +1,7 @@
 //! The tagged fields that Quorate adds to Kafka's messages. Kafka numbers its own from 0, and ignores these.
 
+use crate::UnknownTags;
+use quorate_base::Uuid;
 use std::ops::RangeInclusive;
 
 /// In a DescribeQuorum request: send the directories of present and former voters. In a response: the directories, each as
@@ -32,6 +34,15 @@ pub const CURRENT_LIST: u32 = 20_489;
 pub const UNUSED: u32 = 20_490;
 /// In the fetch of an observer, without content: it has not caught up since its disk was new, and would not vote.
 pub const CATCHING_UP: u32 = 20_491;
+/// In an ApiVersions request: the directory id of the wanted node, as 16 bytes. A node with another one refuses the request.
+pub const WANTED_DIRECTORY: u32 = 20_492;
 
 /// All of these. The fuzzer sends each one.
-pub const ALL: RangeInclusive<u32> = VOTER_DIRECTORIES..=CATCHING_UP;
+pub const ALL: RangeInclusive<u32> = VOTER_DIRECTORIES..=WANTED_DIRECTORY;
+
+/// The tagged fields of an ApiVersions request that only the node with this directory accepts.
+pub fn wanted_directory(id: Uuid) -> UnknownTags {
+    let mut tags = UnknownTags::default();
+    tags.insert(WANTED_DIRECTORY, id.as_u128().to_be_bytes().to_vec().into());
+    tags
+}

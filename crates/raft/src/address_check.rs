@@ -12,7 +12,7 @@ use crate::peers::Purpose;
 use crate::raft::{Cx, Raft};
 use crate::role::RoleState;
 use crate::voter_update::probe_request;
-use quorate_base::{NodeId, Time};
+use quorate_base::{NodeId, ReplicaKey, Time};
 
 /// More than the idle connections that the server keeps for one address.
 const CALLS_AT_ONCE: u32 = 8;
@@ -82,8 +82,9 @@ impl AsLeader<'_> {
             return self.is_free(cx, id, address);
         }
         if self.peers.is_ready(address, cx.now.time) && !self.peers.is_calling(address) {
+            let directory_id = self.voters().get(id).and_then(|it| it.key.directory_id);
             for _ in 0..if missing == needed { 1 } else { CALLS_AT_ONCE } {
-                let probe = probe_request(&self.config.cluster_id, id);
+                let probe = probe_request(&self.config.cluster_id, ReplicaKey { id, directory_id });
                 self.send(cx, address.clone(), purpose, probe);
             }
         }

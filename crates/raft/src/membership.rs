@@ -2,12 +2,14 @@
 //! configured (KIP-1186).
 
 use crate::handler::AsFollower;
+use crate::own_address::is_own_response;
 use crate::peers::{Outstanding, Purpose};
 use crate::raft::{Cx, Raft};
 use crate::role::RoleState;
 use crate::same_quorum::{describe_request, described_partition};
+use crate::voter_update::probe_request;
 use crate::{PeerAddress, PeerRequest, PeerResponse, RpcFailure, Voter};
-use quorate_base::{Incident, NodeId};
+use quorate_base::{Incident, NodeId, ReplicaKey, Time};
 use quorate_protocol::ErrorCode;
 use quorate_protocol::messages::{
     AddRaftVoterRequest, RemoveRaftVoterRequest, UpdateRaftVoterRequest, add_raft_voter_request,
@@ -49,24 +51,17 @@ impl AsFollower<'_> {
         if !may_join || !join_due || !self.is_caught_up() || self.broker_has_own_id {
             return false;
         }
-        let me = self.config.node_id;
-        let former = self.voters().get(me).map(|voter| voter.key);
-        let is_gone = state.namesake_silent_since.is_some_and(|at| now >= at + self.gone_after());
-        let (purpose, request) = match former {
+        let (purpose, request) = match self.namesake() {
             None => (Purpose::JoinAdd, self.add_request()),
-            Some(_) if !is_gone => (Purpose::FindNamesake, describe_request()),
-            Some(key) => {
-                let request = RemoveRaftVoterRequest {
-                    cluster_id: Some(self.config.cluster_id.as_str().into()),
-                    voter_id: me.0,
-                    voter_directory_id: key.directory_id.unwrap_or_default(),
-                    ..Default::default()
-                };
-                (Purpose::JoinRemove, PeerRequest::RemoveRaftVoter(request))
-            }
+            Some(_) => (Purpose::FindNamesake, describe_request()),
         };
         self.send(cx, to.clone(), purpose, request);
         true
+    }
+
+    /// The voter with this node's id and another directory.
+    fn namesake(&self) -> Option<ReplicaKey> {
+        self.voters().get(self.config.node_id).map(|voter| voter.key).filter(|_| !self.is_voter())
     }
 
     /// A voter that has not fetched for this long is gone. A restart takes less.
@@ -99,18 +94,74 @@ impl AsFollower<'_> {
             last_fetch(NodeId(quorum.leader_id)).zip(last_fetch(me)).map(|(now, at)| now - at);
         let limit = i64::try_from(self.config.fetch_timeout.as_millis()).unwrap_or(i64::MAX);
         let fetches = quorum.leader_id == me.0 || age.is_some_and(|age| age < limit);
+        let Some(namesake) = self.namesake() else { return };
         let Some(state) = self.state_mut() else { return };
+        let known = state.silent_namesake.take().filter(|(key, _)| *key == namesake);
         if !fetches {
-            state.namesake_silent_since.get_or_insert(now);
-            return;
+            let since = known.map_or(now, |(_, since)| since);
+            return self.replace_silent_namesake(cx, &call.to, namesake, since);
         }
-        state.namesake_silent_since = None;
         let why = format!(
             "another controller has node.id {me} and is a voter, so this one does not join. Give this node an id of its own and \
              format its directory again. If it replaces the other controller, stop that one first"
         );
         if self.peers_mut().should_log_failure(&call.to, &why, now) {
             self.report(cx, Incident::DuplicateNode, why);
+        }
+    }
+
+    /// The leader has just shown that this voter does not fetch. Only such a response starts a removal, because the voter may return at
+    /// any time. And a node whose own address does not work could not take its place.
+    fn replace_silent_namesake(
+        &mut self,
+        cx: &mut Cx,
+        leader: &PeerAddress,
+        namesake: ReplicaKey,
+        since: Time,
+    ) {
+        let is_gone = cx.now.time >= since + self.gone_after();
+        let Some(state) = self.state_mut() else { return };
+        if std::mem::take(&mut state.reaches_itself) && is_gone {
+            let request = RemoveRaftVoterRequest {
+                cluster_id: Some(self.config.cluster_id.as_str().into()),
+                voter_id: namesake.id.0,
+                voter_directory_id: namesake.directory_id.unwrap_or_default(),
+                ..Default::default()
+            };
+            return self.send(
+                cx,
+                leader.clone(),
+                Purpose::JoinRemove,
+                PeerRequest::RemoveRaftVoter(request),
+            );
+        }
+        state.silent_namesake = Some((namesake, since));
+        if let Ok(own) = self.default_address(&self.own_voter())
+            && self.peers.is_ready(&own, cx.now.time)
+        {
+            let probe = probe_request(&self.config.cluster_id, self.config.local_key());
+            self.send(cx, own, Purpose::ProbeJoinAddress, probe);
+        }
+    }
+
+    pub(crate) fn handle_join_address_response(
+        &mut self,
+        cx: &mut Cx,
+        call: &Outstanding,
+        result: &Result<PeerResponse, RpcFailure>,
+    ) {
+        let Some(state) = self.state_mut() else { return };
+        state.reaches_itself = is_own_response(result);
+        if state.reaches_itself {
+            return self.peers_mut().succeeded(&call.to);
+        }
+        let why = format!(
+            "voter {} is silent, but this controller does not take its place, because it does not reach itself at {}:{}. Check \
+             node.id and advertised.listeners",
+            self.config.node_id, call.to.host, call.to.port
+        );
+        if self.peers_mut().should_log_failure(&call.to, &why, cx.now.time) {
+            self.warn(cx, why);
         }
     }
 
@@ -250,9 +301,23 @@ impl AsFollower<'_> {
         if let Some(state) = self.state_mut() {
             state.join_at = again;
         }
-        match result {
-            Ok(_) => self.peers_mut().succeeded(&call.to),
-            Err(_) => self.peers_mut().failed(&call.to, cx.now.time),
+        let (code, message) = match result {
+            Ok(PeerResponse::AddRaftVoter(it)) => (it.error_code, it.error_message),
+            Ok(PeerResponse::RemoveRaftVoter(it)) => (it.error_code, it.error_message),
+            _ => return self.peers_mut().failed(&call.to, cx.now.time),
+        };
+        self.peers_mut().succeeded(&call.to);
+        if code == 0 {
+            return;
+        }
+        let why = format!(
+            "this controller has not joined the voters, and tries again. The leader has refused {} with {}: {}",
+            call.purpose.request_name(),
+            ErrorCode::from_code(code).map_or("an unknown error", ErrorCode::name),
+            message.unwrap_or_default()
+        );
+        if self.peers_mut().should_log_failure(&call.to, &why, cx.now.time) {
+            self.warn(cx, why);
         }
     }
 }

@@ -55,6 +55,9 @@ impl Raft {
                 self.as_follower().handle_join_response(cx, &call, result)
             }
             Purpose::FindNamesake => self.as_follower().handle_namesake_response(cx, &call, result),
+            Purpose::ProbeJoinAddress => {
+                self.as_follower().handle_join_address_response(cx, &call, &result)
+            }
             Purpose::ProbeVote | Purpose::ProbeFetch => {
                 self.handle_recovery_probe_response(cx, &call, result);
             }

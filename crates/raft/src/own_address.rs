@@ -72,7 +72,7 @@ impl AsLeader<'_> {
         };
         if step == OwnAddress::CallListed {
             if self.peers.is_ready(&listed, cx.now.time) {
-                let request = probe_request(&self.config.cluster_id, self.config.node_id);
+                let request = probe_request(&self.config.cluster_id, self.config.local_key());
                 self.send(cx, listed, Purpose::ProbeOwnAddress, request);
             }
         } else if self.check_address(cx, &advertised, Purpose::ProbeOwnAddress)

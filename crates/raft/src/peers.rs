@@ -34,6 +34,8 @@ pub(crate) enum Purpose {
     JoinRemove,
     /// Auto-join: whether another process is still the voter with this node's id.
     FindNamesake,
+    /// Auto-join: whether this observer's address works, before it takes that voter's place.
+    ProbeJoinAddress,
     /// A voter with an empty disk asks the others for their epochs and log ends.
     ProbeVote,
     ProbeFetch,
@@ -70,6 +72,7 @@ impl Purpose {
             Purpose::ProbeVoter
             | Purpose::ProbeAddress
             | Purpose::ProbeOwnAddress
+            | Purpose::ProbeJoinAddress
             | Purpose::ProbeReportedAddress => "ApiVersions",
         }
     }

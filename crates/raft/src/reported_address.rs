@@ -70,7 +70,7 @@ impl AsFollower<'_> {
         let Some((listed, advertised)) = self.unchecked_addresses() else { return };
         for to in [listed, advertised] {
             if self.peers.is_ready(&to, cx.now.time) {
-                let request = probe_request(&self.config.cluster_id, self.config.node_id);
+                let request = probe_request(&self.config.cluster_id, self.config.local_key());
                 self.send(cx, to, Purpose::ProbeReportedAddress, request);
             }
         }

@@ -137,8 +137,10 @@ pub(crate) struct Follower {
     pub confirmed: ConfirmedAddress,
     /// Observer only: when to try to join the voter set.
     pub join_at: Time,
-    /// Observer only: since when the voter with this node's id and another directory does not fetch.
-    pub namesake_silent_since: Option<Time>,
+    /// Observer only: the voter with this node's id and another directory, and since when it does not fetch.
+    pub silent_namesake: Option<(ReplicaKey, Time)>,
+    /// Observer only: the last call to its own advertised address has reached it.
+    pub reaches_itself: bool,
 }
 
 /// A snapshot that is being fetched.

@@ -322,7 +322,8 @@ impl Raft {
             updated_leader: false,
             confirmed: ConfirmedAddress::Neither,
             join_at: now + self.config.fetch_timeout,
-            namesake_silent_since: None,
+            silent_namesake: None,
+            reaches_itself: false,
         };
         // The new leader may know about replaced disks.
         self.request_voters_at = self.request_voters_at.min(now + self.config.fetch_timeout);

@@ -52,7 +52,7 @@ enum Kind {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Stage {
-    /// Asking the new voter which kraft.version it supports. This also shows that it can be reached.
+    /// Asking the new voter which kraft.version it supports. This also shows that its address leads to it.
     Probing,
     /// Waiting until a majority of the new set has fetched. A new voter must also have the leader's log.
     Confirming,
@@ -160,7 +160,8 @@ impl AsLeader<'_> {
             deadline: cx.now.time + timeout.min(MAX_TIMEOUT),
         };
         self.set_change(Some(change));
-        let probe = probe_request(&self.config.cluster_id, key.id);
+        let directory_id = key.directory_id.filter(|_| !mutated!(self, ChangesVotersUnconfirmed));
+        let probe = probe_request(&self.config.cluster_id, ReplicaKey { directory_id, ..key });
         self.send(cx, to, Purpose::ProbeVoter, probe);
         Ok(())
     }
@@ -193,7 +194,10 @@ impl AsLeader<'_> {
         let refusal = match result {
             Ok(it) if is_of_other_node(&it) => Some((
                 ErrorCode::InvalidRequest,
-                format!("a broker or another controller than {id} responds at {place}"),
+                format!(
+                    "a broker or another controller than {id} responds at {place}, or one with another directory; nothing was \
+                     changed. Check advertised.listeners, and the directory id in meta.properties of node {id}"
+                ),
             )),
             Ok(_) if taken.is_some() => taken.map(|why| (ErrorCode::InvalidRequest, why)),
             Ok(PeerResponse::ApiVersions(response)) if response.error_code == 0 => {

@@ -14,6 +14,7 @@ use quorate_base::{NodeId, ReplicaKey};
 use quorate_protocol::messages::{
     ApiVersionsRequest, UpdateRaftVoterRequest, UpdateRaftVoterResponse, update_raft_voter_response,
 };
+use quorate_protocol::own_tags::wanted_directory;
 use quorate_protocol::{AnyResponse, ApiKey, ErrorCode};
 
 impl AsLeader<'_> {
@@ -153,13 +154,14 @@ impl AsLeader<'_> {
 }
 
 /// A request that every controller answers. Another node than this one refuses it (KIP-1242), unless it runs Kafka before 4.4.
-pub(crate) fn probe_request(cluster_id: &str, node: NodeId) -> PeerRequest {
+/// Only Quorate compares the directory.
+pub(crate) fn probe_request(cluster_id: &str, node: ReplicaKey) -> PeerRequest {
     PeerRequest::ApiVersions(ApiVersionsRequest {
         client_software_name: "quorate".into(),
         client_software_version: env!("CARGO_PKG_VERSION").into(),
         cluster_id: Some(cluster_id.into()),
-        node_id: node.0,
-        ..Default::default()
+        node_id: node.id.0,
+        unknown_tags: node.directory_id.map(wanted_directory).unwrap_or_default(),
     })
 }
 

@@ -155,7 +155,7 @@ fn directory_that_no_longer_fetches_is_not_added() {
     world.start(4);
     world.run(Duration::from_secs(1));
     let request = PeerRequest::AddRaftVoter(add(4, "CONTROLLER"));
-    assert_eq!(code(&mut world, leader, request), ErrorCode::RequestTimedOut);
+    assert_eq!(code(&mut world, leader, request), ErrorCode::InvalidRequest);
     assert_eq!(world.raft(leader).voters().ids(), [1].map(NodeId));
 }
 

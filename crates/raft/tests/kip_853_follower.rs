@@ -331,8 +331,8 @@ fn voters_at(offset: i64, voters: &[Voter]) -> Bytes {
 
 fn joining(voters: &[Voter]) -> Following {
     let mut joining = Following::start(Setup { auto_join: true, ..in_log(&[2, 3].map(NodeId)) });
-    let set: Vec<Voter> = voters.to_vec();
-    joining.change(&set);
+    joining.own_hosts.push("n1");
+    joining.change(voters);
     joining
 }
 
@@ -476,6 +476,21 @@ fn auto_join_does_not_replace_a_working_voter() {
         let (rpc, request) = observer.others.pop().expect("a request");
         assert!(matches!(request, PeerRequest::DescribeQuorum(_)), "{request:?}");
         observer.respond(rpc, namesake_fetched(500));
+    }
+}
+
+#[test]
+fn auto_join_does_not_remove_a_voter_that_has_returned() {
+    let mut observer = joining(&[former(), voter(2), voter(3)]);
+    observer.describe_namesake_until_removal(-1);
+    let (rpc, _) = observer.remove();
+    observer.respond(rpc, PeerResponse::RemoveRaftVoter(Default::default()));
+    observer.change(&[former(), voter(2), voter(3)]);
+    for age_ms in [-1, 500] {
+        observer.pass(10_000);
+        let (rpc, request) = observer.others.pop().expect("a request");
+        assert!(matches!(request, PeerRequest::DescribeQuorum(_)), "{request:?}");
+        observer.respond(rpc, namesake_fetched(age_ms));
     }
 }
 

@@ -33,6 +33,7 @@ mod lost_disk;
 mod lost_disk_responses;
 mod lost_files;
 mod missing_vote;
+mod namesakes;
 mod new_quorum_with_old_id;
 mod old_copy_alone;
 mod outdated_voters;

@@ -112,6 +112,7 @@ fn controller_config(
         features: registered,
     };
     Ok(ControllerConfig {
+        directory_id: dir.directory_id,
         cluster_id: Str::from(dir.meta.cluster_id.as_str()),
         metadata_max_idle_interval: config.log.idle_interval.unwrap_or(Duration::ZERO),
         own_registration,

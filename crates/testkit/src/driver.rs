@@ -73,6 +73,7 @@ pub fn config() -> NodeConfig {
         features::advertised().map(|(name, low, high)| (Str::from(name), (low, high))).collect();
     let controller = ControllerConfig {
         node_id: NodeId(1),
+        directory_id: DIRECTORY,
         cluster_id: Str::from(CLUSTER),
         own_registration: OwnRegistration {
             incarnation_id: Uuid::from_u128(0x1001),

@@ -8,6 +8,7 @@ use quorate_protocol::messages::api_versions_response::{
     ApiVersion, FinalizedFeatureKey, SupportedFeatureKey,
 };
 use quorate_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
+use quorate_protocol::own_tags::WANTED_DIRECTORY;
 use quorate_protocol::{ApiKey, ErrorCode, KStr, controller_listener_apis};
 use std::collections::BTreeMap;
 
@@ -105,10 +106,13 @@ fn finalized<'a>(image: &'a Image, raft: &RaftView) -> BTreeMap<&'a str, i16> {
     levels
 }
 
-/// A client that expects another cluster or node has an outdated address.
+/// A client that expects another cluster, node or directory has an outdated address.
 fn is_for_us(config: &ControllerConfig, request: &ApiVersionsRequest) -> bool {
     let cluster = request.cluster_id.as_ref().is_none_or(|it| *it == *config.cluster_id);
-    cluster && (request.node_id == ANY_NODE || request.node_id == config.node_id.0)
+    let own = config.directory_id.as_u128().to_be_bytes();
+    let directory =
+        request.unknown_tags.iter().all(|(tag, it)| tag != WANTED_DIRECTORY || **it == own);
+    cluster && directory && (request.node_id == ANY_NODE || request.node_id == config.node_id.0)
 }
 
 /// Letters, digits, `-` and `.`; starts and ends with a letter or digit.

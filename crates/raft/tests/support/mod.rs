@@ -500,11 +500,10 @@ impl World {
     fn incoming(&mut self, to: NodeId, token: RequestId, api_version: i16, request: PeerRequest) {
         if let PeerRequest::ApiVersions(probe) = &request {
             let range = self.nodes[&to].config.kraft_version_range;
-            return self.answer(
-                to,
-                token,
-                api_versions(range, [-1, to.0].contains(&probe.node_id)),
-            );
+            let own = self.nodes[&to].config.directory_id.as_u128().to_be_bytes();
+            let is_wanted = [-1, to.0].contains(&probe.node_id)
+                && probe.unknown_tags.iter().all(|(_, directory)| **directory == own);
+            return self.answer(to, token, api_versions(range, is_wanted));
         }
         let event = Event::Request {
             token,

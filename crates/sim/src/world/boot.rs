@@ -462,6 +462,7 @@ impl World {
         };
         ControllerConfig {
             node_id: self.hosts[&id].setup.node_id,
+            directory_id: self.hosts[&id].directory_id,
             cluster_id: Str::from(CLUSTER),
             own_registration: OwnRegistration {
                 incarnation_id: Uuid::random(&mut Prng::new(!seed)),
