@@ -101,6 +101,47 @@ fn certificate_of_a_denied_user_is_not_used() {
     assert!(log.contains("User:CN=guest is not in super.users"), "{log}");
 }
 
+#[test]
+fn subject_without_a_rule_is_not_used() {
+    let authority = Authority::new();
+    authority.write("controller.pem", "controller", 2090);
+    let it = alone(&[
+        "listener.security.protocol.map=CONTROLLER:SSL\nssl.client.auth=required",
+        "ssl.principal.mapping.rules=RULE:^CN=controller$/controller/",
+        &authority.stores("controller.pem"),
+    ]);
+    authority.write("controller.pem", "renamed", 2091);
+    wait_for("it is refused", || {
+        let (_, metrics) = http_get(it.http, "/metrics", DEADLINE)?;
+        metrics.contains("\nquorate_tls_stores_invalid 1").then_some(())
+    });
+    let log = it.log();
+    assert!(log.contains("has no rule for it"), "{log}");
+}
+
+#[test]
+fn second_listener_refuses_what_the_first_refuses() {
+    let (authority, other, ports) = (Authority::new(), Authority::new(), free_ports(3));
+    authority.write("controller.pem", "controller", 2090);
+    other.write("controller.pem", "controller", 2091);
+    let [first, second, http] = [0, 1, 2].map(|it| format!("127.0.0.1:{}", ports[it]));
+    let node = Node::voter(1, &format!("1@{first}")).formatted(&[]);
+    let settings = format!(
+        "listeners=CONTROLLER://{first},SECOND://{second}\ncontroller.listener.names=CONTROLLER,SECOND\n\
+         listener.security.protocol.map=CONTROLLER:SSL,SECOND:SSL\nquorate.http.listener={http}\n{}",
+        authority.stores("controller.pem")
+    );
+    let server = node.spawn(&Vec::from_iter(settings.lines().map(str::to_owned)));
+    let it = Running { server, node, address: first, http: ports[2] };
+    it.await_ready();
+    std::fs::rename(other.path("controller.pem"), authority.path("controller.pem")).unwrap();
+    // Both listeners, and the calls to other controllers.
+    wait_for("all three refuse it", || {
+        let (_, metrics) = http_get(it.http, "/metrics", DEADLINE)?;
+        metrics.contains("\nquorate_tls_stores_invalid 3").then_some(())
+    });
+}
+
 /// A new password is such a change too.
 #[test]
 fn store_that_needs_new_settings_does_not_prevent_a_restart() {

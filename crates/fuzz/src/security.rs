@@ -29,7 +29,7 @@ pub fn stores(input: &[u8]) {
     file.write_all(content).expect("can be written");
     let password = password.map(Secret::new);
     let source = StoreSource::File { path: file.path().to_owned(), kind, password };
-    let _ = load_keys(&source, Some(&Secret::new("key-pw")), Side::Server);
+    let _ = load_keys(&source, Some(&Secret::new("key-pw")), Side::Server, &[]);
     let _ = load_trust(&source);
 }
 

@@ -1,6 +1,7 @@
 //! Converts distinguished names to text by RFC 2253, exactly like Java's `X500Principal.getName()`. This text is the
 //! name of an SSL principal, and the input of `ssl.principal.mapping.rules`, so each blank counts.
 
+use x509_parser::asn1_rs::Tag;
 use x509_parser::prelude::{AttributeTypeAndValue, FromDer, X509Certificate, X509Name};
 
 /// The keywords of RFC 2253; all other types are written as numbers.
@@ -31,20 +32,26 @@ fn rfc2253(name: &X509Name<'_>) -> String {
     parts.into_iter().rev().collect::<Vec<_>>().join(",")
 }
 
-/// The types of text that Java writes as text, by their tags: UTF8String, PrintableString, T61String, IA5String, GeneralString and
-/// BMPString. It reads the bytes of each as UTF-8.
-const TEXT_TAGS: [u32; 6] = [12, 19, 20, 22, 27, 30];
+/// Decodes a value as Java 25 does; `None` if Java does not write its type as text. Java 17 reads all of them as UTF-8.
+fn text_of(tag: Tag, bytes: &[u8]) -> Option<String> {
+    Some(match tag {
+        Tag::Utf8String => String::from_utf8_lossy(bytes).into_owned(),
+        Tag::BmpString => String::from_utf16be_lossy(bytes),
+        Tag::PrintableString | Tag::T61String | Tag::Ia5String | Tag::GeneralString => {
+            bytes.iter().copied().map(char::from).collect()
+        }
+        _ => return None,
+    })
+}
 
 fn attribute(attribute: &AttributeTypeAndValue<'_>) -> String {
     let oid = attribute.attr_type().to_id_string();
     let keyword = KEYWORDS.iter().find(|(number, _)| *number == oid).map(|(_, word)| *word);
     let value = attribute.attr_value();
     // A type without a keyword is written as a number, and its value as the hex of its encoding.
-    match keyword {
-        Some(keyword) if TEXT_TAGS.contains(&value.tag().0) => {
-            format!("{keyword}={}", escaped(&String::from_utf8_lossy(value.data)))
-        }
-        _ => format!("{}=#{}", keyword.unwrap_or(&oid), encoded(attribute)),
+    match keyword.zip(text_of(value.tag(), value.data)) {
+        Some((keyword, text)) => format!("{keyword}={}", escaped(&text)),
+        None => format!("{}=#{}", keyword.unwrap_or(&oid), encoded(attribute)),
     }
 }
 
@@ -102,6 +109,20 @@ mod tests {
         ] {
             assert_eq!(escaped(text), expected);
         }
+    }
+
+    /// As printed by Java 25.
+    #[test]
+    fn each_type_of_text_has_its_encoding() {
+        for (tag, bytes, expected) in [
+            (Tag::BmpString, &b"\0e\0v\0e\0_\0x"[..], "eve_x"),
+            (Tag::T61String, b"M\xfcller", "M\u{fc}ller"),
+            (Tag::Ia5String, b"M\xf6ller", "M\u{f6}ller"),
+            (Tag::Utf8String, b"M\xc3\xbcller", "M\u{fc}ller"),
+        ] {
+            assert_eq!(text_of(tag, bytes).as_deref(), Some(expected));
+        }
+        assert_eq!(text_of(Tag::UniversalString, b"\0\0\0e"), None);
     }
 
     #[test]

@@ -14,6 +14,11 @@ pub fn expires_seconds<C: AsRef<[u8]>>(chain: &[C], trusted: &[C]) -> Option<i64
     trusted_until(&chain, &trusted).or_else(|| chain.iter().filter_map(renewed).chain([own]).min())
 }
 
+/// Whether any path leads from the first certificate to a trusted one.
+pub(crate) fn has_trusted_path<C: AsRef<[u8]>>(chain: &[C], trusted: &[C]) -> bool {
+    trusted_until(&parse(chain), &parse(trusted)).is_some()
+}
+
 fn trusted_until(chain: &[X509Certificate<'_>], trusted: &[X509Certificate<'_>]) -> Option<i64> {
     let mut ends = vec![None; chain.len()];
     // Each round finds the paths with one more link.

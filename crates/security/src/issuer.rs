@@ -3,7 +3,7 @@
 use crate::names::{BlockingResolver, Fallback, address_in, check_any_resolves};
 use crate::refreshed::FileCheck;
 use crate::settings::{OauthSettings, TlsSettings};
-use crate::stores::{KeyMaterial, Side, load_keys, load_trust};
+use crate::stores::{KeyMaterial, Side, load_trust};
 use crate::tls::{cryptography, for_https};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use rustls::sign::CertifiedKey;
@@ -132,8 +132,7 @@ fn tls_config(settings: &TlsSettings) -> Result<TlsConfig, Box<dyn std::error::E
     if let Some(trust) = &settings.trust {
         config = config.root_certs(RootCerts::new_with_certs(&owned(&load_trust(trust)?)));
     }
-    if let Some(keys) = &settings.keys {
-        let keys = load_keys(keys, settings.key_password.as_ref(), Side::Client)?;
+    if let Some(keys) = crate::tls::own_keys(settings, Side::Client)? {
         check_pair(&keys)?;
         let key = PrivateKey::from_pem(pem(&keys.key).as_bytes())?;
         config = config.client_cert(Some(ClientCert::new_with_certs(&owned(&keys.chain), key)));

@@ -14,6 +14,7 @@ mod jks;
 mod jwks;
 mod jwt;
 pub mod kerberos;
+mod key_choice;
 mod log_limit;
 pub mod names;
 mod oauth;

@@ -4,7 +4,9 @@ use crate::settings::TlsSettings;
 use crate::subjects::{SubjectCheck, Subjects};
 use crate::tls::{Loaded, TlsError, check_for_peers};
 use std::os::unix::fs::MetadataExt;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -21,6 +23,8 @@ pub struct ReloadingTlsConfig<C> {
     /// Held by the one thread that checks the files.
     looking: Mutex<()>,
     subjects: Subjects,
+    started: Instant,
+    has_own_thread: AtomicBool,
 }
 
 struct State<C> {
@@ -30,12 +34,18 @@ struct State<C> {
     refused: Option<Stamps>,
     looked: Instant,
     peers: Vec<Peer>,
+    /// How long after the start the failed checks of `peers` were last repeated.
+    peers_checked: Duration,
 }
 
 impl<C> State<C> {
-    fn replace(&mut self, loaded: Loaded<C>, peers: Vec<Peer>) {
+    fn update(&mut self, peers: Vec<Peer>) {
         // More peers may have been added meanwhile.
         self.peers.iter_mut().zip(peers).for_each(|(old, new)| *old = new);
+    }
+
+    fn replace(&mut self, loaded: Loaded<C>, peers: Vec<Peer>) {
+        self.update(peers);
         self.loaded = loaded;
         tracing::info!("reloaded the key and trust stores");
     }
@@ -73,13 +83,22 @@ impl<C> ReloadingTlsConfig<C> {
         let stamps = stamps(&settings);
         let loaded = read(&settings)?;
         let looked = Instant::now();
-        let state = Mutex::new(State { loaded, stamps, refused: None, looked, peers: Vec::new() });
+        let state = Mutex::new(State {
+            loaded,
+            stamps,
+            refused: None,
+            looked,
+            peers: Vec::new(),
+            peers_checked: Duration::ZERO,
+        });
         Ok(ReloadingTlsConfig {
             settings,
             read,
             state,
             looking: Mutex::new(()),
             subjects: Subjects::default(),
+            started: looked,
+            has_own_thread: AtomicBool::new(false),
         })
     }
 
@@ -103,14 +122,27 @@ impl<C> ReloadingTlsConfig<C> {
         self.read_successor(settings).is_ok()
     }
 
-    /// The configuration for the next connection. Checks the files if that is due, and then waits for the disk.
+    /// The configuration for the next connection. Checks the files if that is due, and then waits for the disk, unless a thread
+    /// calls [`ReloadingTlsConfig::reload`].
     pub fn current(&self) -> Arc<C> {
+        if !self.has_own_thread.load(Relaxed) {
+            self.look_if_due();
+        }
+        self.held()
+    }
+
+    /// Checks the files if that is due. Call it regularly: from the first call on, no other thread reads them.
+    pub fn reload(&self) {
+        self.has_own_thread.store(true, Relaxed);
+        self.look_if_due();
+    }
+
+    fn look_if_due(&self) {
         if let Ok(_looking) = self.looking.try_lock()
             && self.state().looked.elapsed() >= RELOAD_INTERVAL
         {
             self.look();
         }
-        self.held()
     }
 
     /// The current configuration, without checking the files. For threads that must not wait for a disk.
@@ -129,7 +161,8 @@ impl<C> ReloadingTlsConfig<C> {
         if stamps == state.stamps {
             state.refused = None;
             drop(state);
-            return self.replace_expired();
+            self.replace_expired();
+            return self.check_peers_again();
         }
         // Files that were refused are read again: their permissions may have been corrected, or the disk may work again.
         let is_reported = state.refused.as_ref() == Some(&stamps);
@@ -162,11 +195,35 @@ impl<C> ReloadingTlsConfig<C> {
         }
     }
 
+    /// A check may have failed only because the clock was behind, or a file could not be read. Some stores never pass it, so the
+    /// pauses double.
+    fn check_peers_again(&self) {
+        let mut state = self.state();
+        let age = self.started.elapsed();
+        if age < 2 * state.peers_checked {
+            return;
+        }
+        state.peers_checked = age;
+        let mut peers = state.peers.clone();
+        drop(state);
+        for peer in peers.iter_mut().filter(|it| !it.is_accepted) {
+            let _ = peer.check(&self.settings);
+        }
+        // The result says nothing about the loaded stores if the files have changed meanwhile.
+        let stamps = stamps(&self.settings);
+        let mut state = self.state();
+        if stamps == state.stamps {
+            state.update(peers);
+        }
+    }
+
     /// Reads the changed stores, and says which peers accept them. Fails if they would work less well than those in use.
     fn read_successor(&self, settings: &TlsSettings) -> Result<(Loaded<C>, Vec<Peer>), TlsError> {
         let mut peers = self.state().peers.clone();
         let (ends, subject) = (self.ends(), self.subject());
-        let loaded = (self.read)(settings)?;
+        // A panic would poison `looking`, and no later store would be read.
+        let read = catch_unwind(AssertUnwindSafe(|| (self.read)(settings)));
+        let loaded = read.unwrap_or(Err(TlsError::Unreadable))?;
         let still_works = !has_expired(ends);
         if still_works && has_expired(loaded.not_after_seconds) {
             return Err(TlsError::Expired);

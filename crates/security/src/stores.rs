@@ -2,6 +2,7 @@
 
 use crate::Secret;
 use crate::jks::{self, Entry, tlv};
+use crate::key_choice::chain_of;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use p12_keystore::{KeyStore, KeyStoreEntry, Pkcs12Archive, Pkcs12ImportPolicy};
@@ -10,13 +11,19 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use thiserror::Error;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
+pub use crate::key_choice::Side;
 pub use quorate_config::connection::{StoreKind, StoreSource};
+
+/// The most memory for the decryption of a key. OpenSSL's default takes 16 MiB.
+const SCRYPT_MAX_BYTES: u64 = 256 << 20;
 
 /// A private key with its certificate chain, the leaf first.
 pub struct KeyMaterial {
     /// The leaf first.
     pub chain: Vec<CertificateDer<'static>>,
     pub key: PrivateKeyDer<'static>,
+    /// Whether the store has other keys too.
+    pub is_one_of_several: bool,
 }
 
 /// An unusable store.
@@ -27,52 +34,15 @@ pub struct StoreError {
     why: String,
 }
 
-/// The side of a connection that a key is for. A JKS or PKCS#12 store may have one for each.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Side {
-    /// It accepts the connection.
-    Server,
-    /// It opens the connection.
-    Client,
-}
-
-impl Side {
-    /// Lower for a better certificate. Java's PKIX manager also prefers one that allows this use, and then one that is valid now.
-    fn rank(self, leaf: Option<&[u8]>) -> (bool, bool) {
-        let Some(Ok((_, leaf))) = leaf.map(X509Certificate::from_der) else { return (true, true) };
-        let usage = leaf.extended_key_usage().ok().flatten().map(|it| it.value);
-        let is_allowed = usage.is_none_or(|it| {
-            it.any || if self == Side::Server { it.server_auth } else { it.client_auth }
-        });
-        (!is_allowed, !leaf.validity().is_valid())
-    }
-
-    /// The first of the best keys, or its latest renewal. With another subject or issuer, peers might refuse a later one.
-    fn choose<K>(self, mut keys: Vec<K>, leaf: fn(&K) -> Option<&[u8]>) -> Option<K> {
-        let describe = |key| {
-            let (_, it) = X509Certificate::from_der(leaf(key)?).ok()?;
-            let kind = (self.rank(leaf(key)), it.subject().to_string(), it.issuer().to_string());
-            Some((kind, it.validity().not_after))
-        };
-        let (mut best, first) = keys.iter().enumerate().min_by_key(|it| self.rank(leaf(it.1)))?;
-        if let Some((kind, mut ends)) = describe(first) {
-            for (index, key) in keys.iter().enumerate() {
-                if let Some((_, later)) = describe(key).filter(|it| it.0 == kind && it.1 > ends) {
-                    (best, ends) = (index, later);
-                }
-            }
-        }
-        Some(keys.swap_remove(best))
-    }
-}
-
-/// Loads the private key and its certificate chain. `key_password` is that of the key, if it differs from the store's.
+/// Loads the private key and its certificate chain. `key_password` is that of the key, if it differs from the store's. Of
+/// several keys, it prefers one with a path to a `trusted` certificate.
 pub fn load_keys(
     source: &StoreSource,
     key_password: Option<&Secret>,
     side: Side,
+    trusted: &[CertificateDer<'static>],
 ) -> Result<KeyMaterial, StoreError> {
-    let mut found = read_keys(source, key_password, side)?;
+    let mut found = read_keys(source, key_password, side, trusted)?;
     if let (PrivateKeyDer::Pkcs8(key), Some(leaf)) = (&found.key, found.chain.first())
         && let Some(completed) = with_public_key(key.secret_pkcs8_der(), leaf)
     {
@@ -126,6 +96,7 @@ fn read_keys(
     source: &StoreSource,
     key_password: Option<&Secret>,
     side: Side,
+    trusted: &[CertificateDer<'static>],
 ) -> Result<KeyMaterial, StoreError> {
     let fail = |why: String| StoreError { place: source.place(), why };
     match source {
@@ -144,9 +115,11 @@ fn read_keys(
                     pem_keys(&text, &text, key_password)
                 }
                 StoreKind::Jks if jks::is_jks(&bytes) => {
-                    jks_keys(&bytes, store_password, key_password.or(store_password), side)
+                    jks_keys(&bytes, store_password, key_password.or(store_password), side, trusted)
                 }
-                StoreKind::Jks | StoreKind::Pkcs12 => pkcs12_keys(&bytes, store_password, side),
+                StoreKind::Jks | StoreKind::Pkcs12 => {
+                    pkcs12_keys(&bytes, store_password, side, trusted)
+                }
             }
             .map_err(fail)
         }
@@ -198,7 +171,7 @@ fn pem_keys(
             }
             _ => continue,
         };
-        return Ok(KeyMaterial { chain, key });
+        return Ok(KeyMaterial { chain, key, is_one_of_several: false });
     }
     Err("it has no private key".to_owned())
 }
@@ -211,6 +184,14 @@ fn decrypt(der: &[u8], password: &Secret) -> Result<PrivateKeyDer<'static>, Stri
              PKCS12 store works with both"
         )
     })?;
+    if let Some(it) = info.encryption_algorithm.pbes2().and_then(|it| it.kdf.scrypt()) {
+        // The library panics on a cost of 0, and allocates whatever the file asks for.
+        let blocks = it.cost_parameter.saturating_add(it.parallelization.into());
+        let bytes = blocks.saturating_mul(128 * u64::from(it.block_size));
+        if it.cost_parameter == 0 || bytes > SCRYPT_MAX_BYTES {
+            return Err("its key is encrypted with impossible parameters of scrypt".to_owned());
+        }
+    }
     let key = info
         .decrypt(password.reveal())
         .map_err(|error| format!("its key does not open with ssl.key.password: {error}"))?;
@@ -253,39 +234,32 @@ fn open_pkcs12(bytes: &[u8], password: Option<&Secret>) -> Result<KeyStore, Stri
         .map_err(|error| format!("it does not open as PKCS#12 with its password: {error}"))
 }
 
-fn pkcs12_keys(bytes: &[u8], password: Option<&Secret>, side: Side) -> Result<KeyMaterial, String> {
+fn pkcs12_keys(
+    bytes: &[u8],
+    password: Option<&Secret>,
+    side: Side,
+    trusted: &[CertificateDer<'static>],
+) -> Result<KeyMaterial, String> {
     let store = open_pkcs12(bytes, password)?;
-    let keys = store.entries().filter_map(|(_, entry)| match entry {
-        KeyStoreEntry::PrivateKeyChain(it) => Some(it),
-        _ => None,
-    });
-    let found = side.choose(keys.collect(), |it| it.certs().first().map(|leaf| leaf.as_der()));
-    let found = found.ok_or("it has no private key")?;
-    let leaf = found.certs().first().ok_or("its private key has no certificate")?;
     let archive = Pkcs12Archive::from_pkcs12(bytes, password.map_or("", Secret::reveal));
     let bags = archive.map_err(|error| error.to_string())?.certs;
     let others = bags.iter().filter(|it| !it.trusted).map(|it| it.cert.as_der());
-    let key = PrivatePkcs8KeyDer::from(found.key().as_der().to_vec()).into();
-    Ok(KeyMaterial { chain: chain_of(leaf.as_der(), others), key })
-}
-
-/// The leaf and its issuers. The library links them only by name, but a renewed authority may have kept its name.
-fn chain_of<'a>(
-    leaf: &'a [u8],
-    others: impl Iterator<Item = &'a [u8]>,
-) -> Vec<CertificateDer<'static>> {
-    let parse = |der: &'a [u8]| Some((der, X509Certificate::from_der(der).ok()?.1));
-    let mut others = Vec::from_iter(others.filter_map(parse));
-    let (mut chain, mut last) = (vec![leaf.to_vec().into()], parse(leaf));
-    while let Some((_, child)) = last.take().filter(|(_, it)| it.subject() != it.issuer()) {
-        let named = others.iter().enumerate().filter(|(_, (_, it))| it.subject() == child.issuer());
-        // If no signature can be verified here, the peer may still know its algorithm.
-        let issuer =
-            named.min_by_key(|(_, (_, it))| child.verify_signature(Some(it.public_key())).is_err());
-        last = issuer.map(|(index, _)| index).map(|index| others.remove(index));
-        chain.extend(last.iter().map(|(der, _)| der.to_vec().into()));
+    let keys = store.entries().filter_map(|(_, entry)| {
+        let KeyStoreEntry::PrivateKeyChain(it) = entry else { return None };
+        let chain = it.certs().first().map(|leaf| chain_of(leaf.as_der(), others.clone()));
+        Some((it.key(), chain.unwrap_or_default()))
+    });
+    let keys = Vec::from_iter(keys);
+    let is_one_of_several = keys.len() > 1;
+    let (key, chain) = side.choose(keys, trusted).ok_or("it has no private key")?;
+    if chain.is_empty() {
+        return Err("its private key has no certificate".to_owned());
     }
-    chain
+    Ok(KeyMaterial {
+        chain,
+        key: PrivatePkcs8KeyDer::from(key.as_der().to_vec()).into(),
+        is_one_of_several,
+    })
 }
 
 fn pkcs12_trust(
@@ -312,18 +286,21 @@ fn jks_keys(
     password: Option<&Secret>,
     key_password: Option<&Secret>,
     side: Side,
+    trusted: &[CertificateDer<'static>],
 ) -> Result<KeyMaterial, String> {
     let entries = jks::read(bytes, password.map(Secret::reveal)).map_err(|e| e.to_string())?;
     let keys = entries.into_iter().filter_map(|entry| match entry {
-        Entry::Key { wrapped, chain } => Some((wrapped, chain)),
+        Entry::Key { wrapped, chain } => {
+            Some((wrapped, chain.into_iter().map(Into::into).collect()))
+        }
         Entry::Trusted(_) => None,
     });
-    let found = side.choose(keys.collect(), |(_, chain)| chain.first().map(Vec::as_slice));
-    let (wrapped, chain) = found.ok_or("it has no private key")?;
+    let keys = Vec::from_iter(keys);
+    let is_one_of_several = keys.len() > 1;
+    let (wrapped, chain) = side.choose(keys, trusted).ok_or("it has no private key")?;
     let password = key_password.ok_or("its key is encrypted: set ssl.key.password")?;
     let key = jks::unwrap_key(&wrapped, password.reveal()).map_err(|e| e.to_string())?;
-    let chain = chain.into_iter().map(CertificateDer::from).collect();
-    Ok(KeyMaterial { chain, key: PrivatePkcs8KeyDer::from(key.to_vec()).into() })
+    Ok(KeyMaterial { chain, key: PrivatePkcs8KeyDer::from(key.to_vec()).into(), is_one_of_several })
 }
 
 fn jks_trust(
@@ -359,7 +336,7 @@ fn each_side_takes_its_own_valid_key() {
         leaf
     });
     let bytes = store.writer("").write().unwrap();
-    let leaf = |side| pkcs12_keys(&bytes, None, side).unwrap().chain.remove(0);
+    let leaf = |side| pkcs12_keys(&bytes, None, side, &[]).unwrap().chain.remove(0);
     assert_eq!([Side::Server, Side::Client].map(leaf), [server, client]);
 }
 
@@ -380,4 +357,22 @@ fn chain_has_the_authority_that_signed() {
     let chain = chain_of(leaf.der(), all.into_iter().map(|it| &it[..]));
     assert_eq!(chain, [leaf.der(), new.der(), root.der()].map(Clone::clone));
     assert_eq!(chain_of(root.der(), all.into_iter().map(|it| &it[..])), [root.der().clone()]);
+}
+
+#[cfg(test)]
+#[test]
+fn impossible_cost_of_scrypt_is_refused() {
+    let of = |tag, parts: &[&[u8]]| der(tag, &parts.concat()).unwrap();
+    let (sequence, oid) = (|parts: &[&[u8]]| of(0x30, parts), |it: &[u8]| of(6, &[it]));
+    for cost in [&[0][..], &[1, 0, 0, 0, 0, 0]] {
+        let numbers = [cost, &[8], &[1]].map(|it| of(2, &[it])).concat();
+        let parameters = sequence(&[&of(4, &[&[7; 8]]), &numbers]);
+        let scrypt = sequence(&[&oid(b"\x2b\x06\x01\x04\x01\xda\x47\x04\x0b"), &parameters]);
+        let aes = sequence(&[&oid(b"\x60\x86\x48\x01\x65\x03\x04\x01\x2a"), &of(4, &[&[7; 16]])]);
+        let pbes2 = oid(b"\x2a\x86\x48\x86\xf7\x0d\x01\x05\x0d");
+        let scheme = sequence(&[&pbes2, &sequence(&[&scrypt, &aes])]);
+        let key = sequence(&[&scheme, &of(4, &[&[7; 144]])]);
+        let why = decrypt(&key, &Secret::new("secret")).unwrap_err();
+        assert!(why.contains("impossible parameters"), "{why}");
+    }
 }

@@ -3,7 +3,7 @@
 
 use crate::chains::{check_size, searched};
 use crate::settings::{ClientAuth, TlsSettings};
-use crate::stores::{Side, StoreError, load_keys, load_trust};
+use crate::stores::{KeyMaterial, Side, StoreError, load_keys, load_trust};
 use crate::{dn, shorten};
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -27,6 +27,9 @@ pub enum TlsError {
     /// A store cannot be used.
     #[error(transparent)]
     Store(#[from] StoreError),
+    /// A library has panicked on a changed store.
+    #[error("a library has failed on the store, which may be damaged")]
+    Unreadable,
     /// A listener without a certificate.
     #[error(
         "ssl.keystore.location (or ssl.keystore.certificate.chain) is missing: a TLS listener needs a certificate"
@@ -79,11 +82,7 @@ pub struct Loaded<C> {
 /// The configuration for a listener. Reads the stores.
 pub fn server(settings: &TlsSettings) -> Result<Loaded<ServerConfig>, TlsError> {
     let provider = provider(settings)?;
-    let keys = load_keys(
-        settings.keys.as_ref().ok_or(TlsError::NoKeys)?,
-        settings.key_password.as_ref(),
-        Side::Server,
-    )?;
+    let keys = own_keys(settings, Side::Server)?.ok_or(TlsError::NoKeys)?;
     let builder = ServerConfig::builder_with_provider(provider.clone())
         .with_protocol_versions(&versions(settings))?;
     let not_after_seconds = expires_seconds(&keys.chain, settings);
@@ -119,10 +118,9 @@ pub fn client(settings: &TlsSettings) -> Result<Loaded<ClientConfig>, TlsError> 
         .with_protocol_versions(&versions(settings))?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier));
-    let (mut config, not_after_seconds, subject) = match &settings.keys {
+    let (mut config, not_after_seconds, subject) = match own_keys(settings, Side::Client)? {
         None => (builder.with_no_client_auth(), None, None),
-        Some(source) => {
-            let keys = load_keys(source, settings.key_password.as_ref(), Side::Client)?;
+        Some(keys) => {
             let (ends, subject) = (expires_seconds(&keys.chain, settings), subject(&keys.chain));
             (builder.with_client_auth_cert(keys.chain, keys.key)?, ends, subject)
         }
@@ -159,8 +157,17 @@ pub fn check_for_peers(settings: &TlsSettings, host: &str) -> Result<(), TlsErro
 
 /// When this chain of a key store expires, in seconds since the Unix epoch. Reads the trust store, if there is a usable one.
 pub fn expires_seconds(chain: &[CertificateDer<'static>], settings: &TlsSettings) -> Option<i64> {
-    let trusted = settings.trust.as_ref().and_then(|it| load_trust(it).ok());
-    crate::expiry::expires_seconds(chain, &trusted.unwrap_or_default())
+    crate::expiry::expires_seconds(chain, &usable_trust(settings))
+}
+
+/// The key and the chain that this side shows; `None` without a key store. Reads the stores.
+pub fn own_keys(settings: &TlsSettings, side: Side) -> Result<Option<KeyMaterial>, StoreError> {
+    let load = |it| load_keys(it, settings.key_password.as_ref(), side, &usable_trust(settings));
+    settings.keys.as_ref().map(load).transpose()
+}
+
+fn usable_trust(settings: &TlsSettings) -> Vec<CertificateDer<'static>> {
+    settings.trust.as_ref().and_then(|it| load_trust(it).ok()).unwrap_or_default()
 }
 
 /// Java's TLS_AES_… is TLS13_AES_… in rustls.

@@ -127,6 +127,78 @@ fn expired_certificate_gives_way_to_another_in_the_same_store() {
 }
 
 #[test]
+fn store_is_read_again_after_a_panic() {
+    let (home, own) = (tempfile::tempdir().unwrap(), authority());
+    let keys = home.path().join("keys.pem");
+    write_keys(&keys, &own, |_| {});
+    let get = |key: &str| match key {
+        "ssl.keystore.location" => Some(keys.display().to_string()),
+        _ => (key == "ssl.keystore.type").then(|| "PEM".to_owned()),
+    };
+    let read = |it: &TlsSettings| Ok(tls::server(it).expect("a library panics"));
+    let config = ReloadingTlsConfig::load(TlsSettings::read(&get, &mut Vec::new()), read).unwrap();
+    let await_refusal = |is_refused| {
+        let deadline = Instant::now() + 20 * RELOAD_INTERVAL;
+        while config.is_refused() != is_refused {
+            assert!(Instant::now() < deadline, "the store was not read");
+            std::thread::sleep(RELOAD_INTERVAL / 100);
+            config.current();
+        }
+    };
+    std::fs::write(&keys, "damaged").unwrap();
+    await_refusal(true);
+    write_keys(&keys, &own, |_| {});
+    await_refusal(false);
+}
+
+#[test]
+fn renewals_are_checked_after_an_early_start() {
+    let (home, own, other) = (tempfile::tempdir().unwrap(), authority(), authority());
+    let [keys, trust, bad] = ["keys", "trust", "bad"].map(|it| home.path().join(it));
+    std::fs::write(&trust, own.pem()).unwrap();
+    write_keys(&bad, &other, |_| {});
+    write_keys(&keys, &own, |it| {
+        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap();
+        it.not_before = date_time_ymd(1970, 1, 1) + now + Duration::from_secs(3);
+    });
+    let settings = |keys: &Path| {
+        let get = |key: &str| match key {
+            "ssl.keystore.location" => Some(keys.display().to_string()),
+            "ssl.truststore.location" => Some(trust.display().to_string()),
+            _ => key.ends_with("store.type").then(|| "PEM".to_owned()),
+        };
+        TlsSettings::read(&get, &mut Vec::new())
+    };
+    let config = ReloadingTlsConfig::load(settings(&keys), tls::server).unwrap();
+    config.expect_peers_at("c1");
+    let deadline = Instant::now() + 20 * RELOAD_INTERVAL;
+    while config.would_accept(&settings(&bad)) {
+        assert!(Instant::now() < deadline, "it would still take any certificate");
+        std::thread::sleep(RELOAD_INTERVAL / 20);
+        config.current();
+    }
+}
+
+#[test]
+fn connections_leave_the_files_to_the_thread_that_reloads() {
+    let home = tempfile::tempdir().unwrap();
+    let [watched, other] =
+        [(); 2].map(|()| load_several(home.path(), [("a", 9_000), ("b", 9_000)]));
+    watched.reload();
+    std::fs::write(home.path().join("keys.p12"), "damaged").unwrap();
+    let deadline = Instant::now() + 20 * RELOAD_INTERVAL;
+    while !other.is_refused() {
+        assert!(Instant::now() < deadline, "the store was not read");
+        std::thread::sleep(RELOAD_INTERVAL / 100);
+        other.current();
+    }
+    watched.current();
+    assert!(!watched.is_refused(), "a connection has waited for the disk");
+    watched.reload();
+    assert!(watched.is_refused());
+}
+
+#[test]
 fn krb5_conf_that_the_next_start_could_not_read_is_noticed() {
     let home = tempfile::tempdir().unwrap();
     let (conf, included) = (home.path().join("krb5.conf"), home.path().join("conf.d"));

@@ -60,7 +60,7 @@ fn settings(keys: Option<usize>, trust: Option<usize>) -> TlsSettings {
 #[test]
 fn every_store_type_loads() {
     for (keys, password, trust) in stores() {
-        let found = load_keys(&keys, password.as_ref(), Side::Server).unwrap();
+        let found = load_keys(&keys, password.as_ref(), Side::Server, &[]).unwrap();
         assert!(dn::subject_of(&found.chain[0]).unwrap().starts_with("CN=localhost"));
         assert_eq!(load_trust(&trust).unwrap(), found.chain[..1]);
     }
@@ -81,8 +81,9 @@ fn store_errors_name_file_and_cause() {
         ("openssl.crt", StoreKind::Pem, "", None),
         ("openssl.crt", StoreKind::Pkcs12, "", None),
     ] {
-        let error =
-            load_keys(&store(name, kind, Some(store_pw)), key_pw, Side::Server).err().expect(name);
+        let error = load_keys(&store(name, kind, Some(store_pw)), key_pw, Side::Server, &[])
+            .err()
+            .expect(name);
         let message = error.to_string();
         assert!(message.contains(name) && !message.contains("wrong\""), "{message}");
     }
@@ -106,9 +107,11 @@ fn damaged_store_never_panics() {
                 password: password.map(Secret::new),
             };
             assert!(load_trust(&source(Some("store-pw"))).is_err() || name != "keys.jks");
-            let _ = load_keys(&source(None), Some(&Secret::new("key-pw")), Side::Server);
+            let _ = load_keys(&source(None), Some(&Secret::new("key-pw")), Side::Server, &[]);
             std::fs::write(&path, &whole[..at]).unwrap();
-            assert!(load_keys(&source(None), Some(&Secret::new("key-pw")), Side::Server).is_err());
+            assert!(
+                load_keys(&source(None), Some(&Secret::new("key-pw")), Side::Server, &[]).is_err()
+            );
         }
     }
     std::fs::remove_dir_all(&dir).unwrap();

@@ -36,10 +36,12 @@ impl SettingsFile {
     }
 }
 
-/// The other controllers call this node's listener `called`. From now on, its stores must keep working for them.
+/// The other controllers call this node's listener `called`. From now on, its stores must keep working for them. So must
+/// those of the other `advertised` listeners with the same certificate.
 pub(crate) fn expect_peers(
     config: &ServerConfig,
     called: &Listener,
+    advertised: &[Listener],
     security: &Security,
     http: &HttpTls,
 ) {
@@ -53,6 +55,11 @@ pub(crate) fn expect_peers(
         security.expect_peers_at(&called.name, host);
         http.iter().for_each(|tls| tls.expect_peers_at(host));
     }
+    for other in advertised.iter().filter(|it| it.name != called.name) {
+        let gate = security.gate(&other.name);
+        let same_keys = gate.tls.iter().filter(|it| Some(&it.settings().keys) == keys);
+        same_keys.for_each(|tls| tls.expect_peers_at(&other.host));
+    }
 }
 
 /// From now on, this node does not change its login to that of a user who may not act as a controller.
@@ -61,13 +68,15 @@ pub(crate) fn expect_permissions(
     security: &Security,
     published: watch::Receiver<PublishedImage>,
 ) {
-    let Some(authorizer) = config.authorizer.as_ref().map(authorizer_config) else { return };
+    let authorizer = config.authorizer.as_ref().map(authorizer_config);
     let check = move |user: &Principal| {
+        // A subject still needs a rule that maps it to a user.
+        let Some(authorizer) = &authorizer else { return Ok(()) };
         if !authorizer.may_be_controller(user) {
             return Err(format!("{user} is not in quorate.controller.principals"));
         }
         let image = published.borrow().image.clone();
-        controllers_are_denied(&authorizer, user, &image).map_or(Ok(()), |_| {
+        controllers_are_denied(authorizer, user, &image).map_or(Ok(()), |_| {
             Err(format!("{user} is not in super.users, and no ACL allows it ClusterAction"))
         })
     };

@@ -14,7 +14,7 @@ use quorate_controller::{AuthorizerConfig, Principal, controllers_are_denied};
 use quorate_metadata::{Acls, Image};
 use quorate_security::kerberos::TicketSource;
 use quorate_security::outgoing::{ClientSecurity, OutgoingSettings};
-use quorate_security::stores::{KeyMaterial, Side, StoreSource, load_keys};
+use quorate_security::stores::{KeyMaterial, Side, StoreSource};
 use quorate_security::{dn, tls};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -318,7 +318,7 @@ fn shared_settings(config: &ServerConfig) -> BTreeMap<String, String> {
 }
 
 fn keys(tls: &TlsSettings, side: Side) -> Option<KeyMaterial> {
-    load_keys(tls.keys.as_ref()?, tls.key_password.as_ref(), side).ok()
+    quorate_security::tls::own_keys(tls, side).ok()?
 }
 
 /// The user that a controller with the same file would see. It is not known for tokens.

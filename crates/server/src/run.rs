@@ -368,7 +368,7 @@ impl Server {
         let http_tls = http.as_ref().and_then(|(_, tls)| tls.clone());
         if let Some((pages, tls)) = http {
             if let Some(tls) = tls {
-                renewals::reload_regularly(move || drop(tls.current()))?;
+                renewals::reload_regularly(move || tls.reload())?;
             }
             runtimes.http.spawn(state.clone().follow_leaders());
             runtimes.http.spawn(state.clone().keep_hashing());
@@ -402,7 +402,7 @@ impl Server {
         let security = Arc::new(Security::load(&config.security, &credentials)?);
         let called = &node_config.raft.default_listener;
         if let Some(own) = advertised.iter().find(|it| it.name.eq_ignore_ascii_case(called)) {
-            renewals::expect_peers(config, own, &security, &http_tls);
+            renewals::expect_peers(config, own, advertised, &security, &http_tls);
         }
         renewals::expect_permissions(config, &security, image_seen.clone());
         let risks = Arc::new(Risks::of(config, security.outgoing.clone()));

@@ -3,6 +3,7 @@
 use quorate_config::ServerConfig;
 use quorate_config::connection::TlsSettings;
 use quorate_security::stores::{Side, StoreKind, StoreSource, load_keys};
+use quorate_security::tls::own_keys;
 
 /// The reason and the remedy for each such listener. A file that this machine cannot read is not checked.
 pub fn unreadable_for_kafka(config: &ServerConfig) -> Vec<String> {
@@ -36,7 +37,7 @@ fn obstacle(tls: &TlsSettings) -> Option<&'static str> {
             // Quorate opens the key of a PKCS12 store with the store's password.
             let is_stale =
                 tls.key_password.as_ref().is_some_and(|it| it.reveal() != password.reveal())
-                    && load_keys(source, None, Side::Server).is_ok();
+                    && load_keys(source, None, Side::Server, &[]).is_ok();
             return is_stale
                 .then_some("ssl.key.password does not open the key. Remove that setting");
         }
@@ -74,6 +75,12 @@ fn doubts(tls: &TlsSettings) -> Vec<String> {
     if pem.contains("BEGIN ENCRYPTED PRIVATE KEY") {
         found.push(
             "Kafka can decrypt this kind of key (PBES2) on Java 25, but does not start on Java 17. A PKCS12 store works with both".to_owned(),
+        );
+    }
+    if own_keys(tls, Side::Server).is_ok_and(|it| it.is_some_and(|it| it.is_one_of_several)) {
+        found.push(
+            "the key store has several keys. Kafka takes any of them, even an expired one, unless ssl.keymanager.algorithm is PKIX. \
+             Delete those that it must not use".to_owned(),
         );
     }
     found
@@ -146,4 +153,17 @@ fn what_depends_on_java_is_only_a_warning() {
     assert_eq!(obstacle(&tls), None);
     let [suite, key] = &doubts(&tls)[..] else { panic!("{:?}", doubts(&tls)) };
     assert!(suite.contains("TLS_AES_128_CCM_SHA256") && key.contains("Java 17"), "{suite} {key}");
+}
+
+#[cfg(test)]
+#[test]
+fn store_with_several_keys_is_named() {
+    let of = |name: &str| {
+        let path = format!("{}/../security/tests/fixtures/{name}", env!("CARGO_MANIFEST_DIR"));
+        let settings = [("ssl.keystore.location", &*path), ("ssl.keystore.password", "store-pw")];
+        let get = |key: &str| settings.iter().find(|it| it.0 == key).map(|it| it.1.to_owned());
+        doubts(&TlsSettings::read(&get, &mut Vec::new())).concat()
+    };
+    assert_eq!(of("keys.p12"), "");
+    assert!(of("two-keys.p12").contains("several keys"));
 }

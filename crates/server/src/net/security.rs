@@ -117,10 +117,10 @@ impl Security {
     /// moment ago.
     pub fn reload_stores(&self) {
         for tls in self.gates.values().filter_map(|gate| gate.tls.as_ref()) {
-            tls.current();
+            tls.reload();
         }
         if let Some(tls) = &self.outgoing.tls {
-            tls.current();
+            tls.reload();
         }
     }
 
