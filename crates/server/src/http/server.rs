@@ -92,7 +92,7 @@ pub async fn serve(bound: BoundListener, tls: HttpTls, pages: Pages, limits: Htt
         }
         let (pages, tls, logins) = (pages.clone(), tls.clone(), logins.clone());
         let address = from.ip().to_canonical();
-        let who = Holder { trust: Trust::Stranger, address: network(address) };
+        let who = Holder { trust: Trust::Stranger, address: network(address), machine: address };
         let reader = Arc::new(Reader { address: who.address, close: Notify::new() });
         let unread = unread.clone();
         crowd.join(address, who.address, |place| {

@@ -98,7 +98,7 @@ impl Members {
     }
 
     /// Closes one connection of the largest owner that has more than `fair`, and has one that may go: the one that has been idle
-    /// longest. It may also be busy.
+    /// longest, at the IPv6 address with the most. It may also be busy.
     fn close_of_largest(
         &mut self,
         fair: usize,
@@ -108,7 +108,13 @@ impl Members {
         let candidate = |id: &u64| {
             let member = self.by_id.get(id).filter(|it| it.task.is_some() && !is_kept(it.from))?;
             let Presence { is_served, since_ms, .. } = &*member.presence;
-            Some((is_served.load(Relaxed), since_ms.load(Relaxed), *id))
+            let host = Owner::Host { network: member.network, address: member.from };
+            Some((
+                Reverse(self.owners.count(&host)),
+                is_served.load(Relaxed),
+                since_ms.load(Relaxed),
+                *id,
+            ))
         };
         let large = self.owners.by_size().take_while(|(_, all)| all.len() > fair);
         let found = large
@@ -168,7 +174,7 @@ impl Crowd {
         let id = members.next_id;
         members.next_id += 1;
         let mut owners = vec![Owner::Network(network)];
-        owners.extend((from != network).then_some(Owner::Host { network, address: from }));
+        owners.extend(from.is_ipv6().then_some(Owner::Host { network, address: from }));
         owners.iter().for_each(|it| members.owners.add(it, id));
         members
             .by_id
@@ -261,7 +267,7 @@ impl Crowd {
         let fair = 2 * (members.owners.count(&Owner::Host { network, address }) + 1);
         let is_neighbor =
             |it: &Owner| matches!(it, Owner::Host { network: of, .. } if *of == network);
-        address != network && members.close_of_largest(fair, is_neighbor, |_| false)
+        address.is_ipv6() && members.close_of_largest(fair, is_neighbor, |_| false)
     }
 
     /// Closes a connection of the ordinary user who has most at this address, or in this network. Behind a proxy or NAT, the new one may be that of a
@@ -327,17 +333,36 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn one_machine_gives_way_to_its_neighbors() {
+        let address = |host| IpAddr::from([0xfd00, 0, 0, 0, 0, 0, 0, host]);
+        // A machine can also take the address of the network itself.
+        for (large, new) in [(2, 3), (0, 3), (2, 0)] {
+            let (crowd, mut places) = (Arc::new(Crowd::default()), Vec::new());
+            for host in [1, large, large, large, large, large] {
+                crowd.join(address(host), address(0), |place| {
+                    places.push(place);
+                    tokio::spawn(std::future::pending::<()>()).abort_handle()
+                });
+            }
+            assert!(crowd.make_room(|_| true, Duration::ZERO, true));
+            let made = [large, new, new, new]
+                .map(|it| crowd.make_room_among_neighbors(address(it), address(0)));
+            assert_eq!(made, [false, true, true, false]);
+            assert!(crowd.lock().by_id.contains_key(&places[0].id));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn largest_machine_of_a_network_gives_way_to_another_network() {
         let (crowd, mut places) = (Arc::new(Crowd::default()), Vec::new());
         let address = |host| IpAddr::from([0xfd00, 0, 0, 0, 0, 0, 0, host]);
-        for host in [1, 2, 2, 2, 2, 2] {
+        for host in [1, 2, 2, 2, 2] {
             crowd.join(address(host), address(0), |place| {
+                place.is_served(host == 2);
                 places.push(place);
                 tokio::spawn(std::future::pending::<()>()).abort_handle()
             });
         }
-        assert!(crowd.make_room(|_| true, Duration::ZERO, true));
-        let made = [2, 3, 3, 3].map(|it| crowd.make_room_among_neighbors(address(it), address(0)));
-        assert_eq!(made, [false, true, true, false]);
+        assert!(crowd.make_room_for([10, 0, 0, 1].into(), |_| false));
         assert!(crowd.lock().by_id.contains_key(&places[0].id));
     }
 

@@ -323,7 +323,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn the_client_that_is_silent_for_longest_gives_way() {
         let logins = Logins::default();
-        let who = Holder { trust: Trust::Quorum, address: [10, 0, 0, 1].into() };
+        let who = Holder::at(Trust::Quorum, [10, 0, 0, 1].into());
         let deadline = Instant::now() + LOGIN_TIMEOUT;
         let mut flood = Vec::new();
         for _ in 0..UNDER_WAY_OF_ONE {
@@ -339,7 +339,7 @@ mod tests {
         for other in &flood {
             assert!(timeout_at(Instant::now(), other.expired()).await.is_err());
         }
-        let elsewhere = Holder { trust: Trust::Known, address: [10, 0, 0, 2].into() };
+        let elsewhere = Holder::at(Trust::Known, [10, 0, 0, 2].into());
         let broker = timeout_at(Instant::now(), logins.begin(elsewhere, deadline)).await;
         assert!(broker.is_ok_and(|it| it.is_some()), "one address does not have all places");
     }
@@ -383,7 +383,7 @@ mod tests {
     }
 
     fn stranger(last: usize) -> Holder {
-        Holder { trust: Trust::Stranger, address: [10, 0, 0, last as u8].into() }
+        Holder::at(Trust::Stranger, [10, 0, 0, last as u8].into())
     }
 
     /// Whether this is complete without any wait.

@@ -110,12 +110,12 @@ impl Members {
         // The cluster's nodes may share an IPv6 network, so each of their addresses counts as a client.
         if self.has_voter(address) || principal.is_some_and(|it| self.acts_for_cluster(it, address))
         {
-            Holder { trust: Trust::Quorum, address }
+            Holder::at(Trust::Quorum, address)
         } else if is_at(&self.brokers, address) {
-            Holder { trust: Trust::Known, address }
+            Holder::at(Trust::Known, address)
         } else {
             let trust = if principal.is_some() { Trust::Known } else { Trust::Stranger };
-            Holder { trust, address: network(address) }
+            Holder { trust, address: network(address), machine: address }
         }
     }
 

@@ -30,6 +30,15 @@ pub struct Holder {
     pub trust: Trust,
     /// Its address. For an IPv6 client that is not a member of the cluster, its network.
     pub address: IpAddr,
+    /// Its own address. The machines of one network take turns with each other.
+    pub machine: IpAddr,
+}
+
+impl Holder {
+    /// A client that counts by its own address.
+    pub fn at(trust: Trust, address: IpAddr) -> Holder {
+        Holder { trust, address, machine: address }
+    }
 }
 
 /// How much of a budget a client can use. These are the levels of [`Trust`], and one for the responses to brokers.

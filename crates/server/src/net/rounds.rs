@@ -48,7 +48,7 @@ impl Rounds {
         principal: Option<&Principal>,
         client_id: Option<&str>,
     ) -> Option<Queue> {
-        let Holder { trust, address } = members.holder(from, principal);
+        let Holder { trust, address, .. } = members.holder(from, principal);
         let may_vote = || principal.is_some_and(|it| members.may_vote(it, from));
         let (client, trust) = match client_id.and_then(|it| members.claimed_voter(it)) {
             Some(_) if trust == Trust::Quorum && may_vote() => return None,

@@ -1,5 +1,6 @@
 //! Divides a limited number of permits among many clients. Clients with more trust go first. Within a level of trust,
-//! addresses take turns, however many connections each of them opens. Within an address, the newest client goes
+//! addresses take turns, however many connections each of them opens. So do the machines of an IPv6 network, which
+//! counts as one address. Within a machine, the newest client goes
 //! first: in a flood, the oldest ones have given up, or soon will. A client that is overtaken for too long is
 //! refused, and can reconnect as the newest one. No address gets all permits, because a flood may come from the
 //! address of a trusted client. And a level without any permit goes before those that have one: each user who has
@@ -38,9 +39,9 @@ struct Shared {
 struct State {
     taken: [usize; Trust::ALL.len()],
     taken_by_address: HashMap<IpAddr, usize>,
-    lines: HashMap<Holder, Line>,
+    lines: HashMap<Queue, Line>,
     /// The queues, in the order in which they are served.
-    order: BTreeMap<Turn, Holder>,
+    order: BTreeMap<Turn, Queue>,
     waiting: usize,
     next: u64,
 }
@@ -48,10 +49,14 @@ struct State {
 /// The level of trust, and a number that grows each time the queue is served.
 type Turn = (Reverse<Trust>, u64);
 
-/// The waiting clients of one address, from the oldest to the newest.
+/// The clients with one level of trust and one [`Holder::address`] wait together.
+type Queue = (Trust, IpAddr);
+
 struct Line {
     turn: Turn,
-    waiting: BTreeMap<u64, Waiting>,
+    /// By machine, and from the oldest to the newest.
+    waiting: BTreeMap<(IpAddr, u64), Waiting>,
+    served_last: IpAddr,
 }
 
 struct Waiting {
@@ -123,23 +128,25 @@ impl State {
     fn join(&mut self, who: Holder, place: oneshot::Sender<Place>) -> u64 {
         let number = self.number();
         let turn = (Reverse(who.trust), number);
-        let line = self.lines.entry(who).or_insert_with(|| {
-            self.order.insert(turn, who);
-            Line { turn, waiting: BTreeMap::new() }
+        let queue = (who.trust, who.address);
+        let line = self.lines.entry(queue).or_insert_with(|| {
+            self.order.insert(turn, queue);
+            Line { turn, waiting: BTreeMap::new(), served_last: who.machine }
         });
-        line.waiting.insert(number, Waiting { since: Instant::now(), place });
+        line.waiting.insert((who.machine, number), Waiting { since: Instant::now(), place });
         self.waiting += 1;
         number
     }
 
     fn remove(&mut self, who: Holder, number: u64) -> Option<Waiting> {
-        let line = self.lines.get_mut(&who)?;
-        let gone = line.waiting.remove(&number)?;
+        let queue = (who.trust, who.address);
+        let line = self.lines.get_mut(&queue)?;
+        let gone = line.waiting.remove(&(who.machine, number))?;
         self.waiting -= 1;
         if line.waiting.is_empty() {
             let turn = line.turn;
             self.order.remove(&turn);
-            self.lines.remove(&who);
+            self.lines.remove(&queue);
         }
         Some(gone)
     }
@@ -149,30 +156,31 @@ impl State {
     fn next(&mut self, trust: Trust, of_one_address: usize) -> Option<Served> {
         let of_trust = (Reverse(trust), 0)..=(Reverse(trust), u64::MAX);
         let mut lines = self.order.range(of_trust);
-        let (turn, who) = lines.find(|(_, who)| self.taken_by(who.address) < of_one_address)?;
-        let (turn, who) = (*turn, *who);
-        let waiting = &self.lines.get(&who)?.waiting;
-        let (newest, came) = waiting.last_key_value().map(|(number, it)| (*number, it.since))?;
-        let is_overtaken = |it: &Waiting| it.since + OVERTAKEN_MAX < came;
-        let overtaken = waiting.iter().take_while(|(_, it)| is_overtaken(it)).map(|(it, _)| *it);
-        let overtaken: Vec<u64> = overtaken.collect();
-        let overtaken = overtaken.into_iter().filter_map(|it| self.remove(who, it)).collect();
+        let (&turn, &queue) = lines.find(|(_, it)| self.taken_by(it.1) < of_one_address)?;
+        let Line { waiting, served_last, .. } = self.lines.get(&queue)?;
+        let (&(machine, _), _) = waiting.range((*served_last, u64::MAX)..).chain(waiting).next()?;
+        let who = Holder { trust, address: queue.1, machine };
+        let mut own =
+            waiting.range((machine, 0)..=(machine, u64::MAX)).map(|(key, it)| (key.1, it.since));
+        let (newest, came) = own.next_back()?;
+        let overtaken = Vec::from_iter(own.take_while(|(_, since)| *since + OVERTAKEN_MAX < came));
+        let overtaken = overtaken.into_iter().filter_map(|(it, _)| self.remove(who, it)).collect();
         let next = self.remove(who, newest)?;
         let later = (turn.0, self.number());
-        if let Some(line) = self.lines.get_mut(&who) {
-            line.turn = later;
+        if let Some(line) = self.lines.get_mut(&queue) {
+            (line.turn, line.served_last) = (later, machine);
             self.order.remove(&turn);
-            self.order.insert(later, who);
+            self.order.insert(later, queue);
         }
         Some(Served { who, next, overtaken })
     }
 
     /// Removes the oldest client of the longest queue at the lowest level of trust.
     fn surplus(&mut self) -> Option<Waiting> {
-        let longest = |(who, line): &(&Holder, &Line)| (Reverse(who.trust), line.waiting.len());
-        let (who, line) = self.lines.iter().max_by_key(longest)?;
-        let (who, oldest) = (*who, *line.waiting.keys().next()?);
-        self.remove(who, oldest)
+        let longest = |(queue, line): &(&Queue, &Line)| (Reverse(queue.0), line.waiting.len());
+        let (&(trust, address), line) = self.lines.iter().max_by_key(longest)?;
+        let &(machine, oldest) = line.waiting.keys().min_by_key(|(_, number)| *number)?;
+        self.remove(Holder { trust, address, machine }, oldest)
     }
 }
 
@@ -264,7 +272,7 @@ mod tests {
     use std::task::{Context, Poll, Waker};
 
     fn who(trust: Trust, last: u8) -> Holder {
-        Holder { trust, address: [10, 0, 0, last].into() }
+        Holder::at(trust, [10, 0, 0, last].into())
     }
 
     type Take<'a> = Pin<Box<dyn Future<Output = Option<Place>> + 'a>>;
@@ -314,6 +322,27 @@ mod tests {
         assert_eq!(order, expected);
         let state = turns.shared.lock();
         assert_eq!((state.waiting, state.lines.len(), state.order.len()), (0, 0, 0));
+    }
+
+    #[test]
+    fn machines_of_one_network_take_turns() {
+        let turns = Turns::new([1, 1, 1], 1);
+        let address = |last| IpAddr::from([0xfd00, 0, 0, 0, 0, 0, 0, last]);
+        let take = |name, last| {
+            let who =
+                Holder { trust: Trust::Stranger, address: address(0), machine: address(last) };
+            (name, Box::pin(turns.take(who)) as Take<'_>)
+        };
+        for last in [1, 9] {
+            let mut all = vec![take("flood", 5), take("flood", 5), take("check", last)];
+            all.extend((0..10).map(|_| take("flood", 5)));
+            let mut held = served(&mut all);
+            for next in ["check", "flood"] {
+                held.clear();
+                held = served(&mut all);
+                assert_eq!(held[0].0, next);
+            }
+        }
     }
 
     #[test]
