@@ -186,6 +186,16 @@ pub enum StorageError {
         /// The names of the saved files.
         names: Vec<String>,
     },
+    /// An older log has taken the place of a running node's, and the node has kept its own under other names.
+    #[error(
+        "an older log was put here while this node ran. The node kept its own as {0}.*, which may be the last copy of acknowledged \
+         changes. To use it, see \"An older log has taken its place\" in docs/guide/recover.md. Only if the older log is the right one, \
+         delete {0}", note.display()
+    )]
+    DisplacedLog {
+        /// The file that prevents a start.
+        note: PathBuf,
+    },
     /// The directory belongs to another cluster.
     #[error(
         "{} belongs to cluster {found}, not to {expected}; check log.dirs and the cluster id",
@@ -373,6 +383,7 @@ impl StorageError {
             | StorageError::UnfinishedRestore { .. }
             | StorageError::CopyOfNode { .. }
             | StorageError::SavedFiles { .. }
+            | StorageError::DisplacedLog { .. }
             | StorageError::Locked { .. } => 3,
             _ => 1,
         }

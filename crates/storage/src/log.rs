@@ -5,6 +5,7 @@
 //! for all waiting batches, then `sync` once.
 
 mod damaged_files;
+mod displaced;
 mod foreign_files;
 mod read_ahead;
 mod removed_files;

@@ -23,7 +23,34 @@ enum Failed {
 
 /// Writes the files again, and logs the result.
 pub(super) fn rescue(log: &mut LogWriter, copy: Option<&MemoryCopy>, telemetry: &Telemetry) {
-    repeat(telemetry, || attempt(log, copy));
+    let mut is_kept = false;
+    repeat(telemetry, || {
+        let result = attempt(log, copy);
+        if !is_kept && let Err(Failed::ForNow(StorageError::OtherLogInPlace { .. })) = result {
+            is_kept = keep_displaced(log, telemetry);
+        }
+        result
+    });
+}
+
+/// Whether the copy has succeeded.
+fn keep_displaced(log: &LogWriter, telemetry: &Telemetry) -> bool {
+    match log.keep_displaced() {
+        Ok(names) => {
+            let names = names.display();
+            tracing::warn!(
+                "another log has taken the place of this one, so this process has copied its own to {names}"
+            );
+            true
+        }
+        Err(error) => {
+            // Until then it tries again, and the operator has the advice for the other log.
+            if telemetry.is_stopping() {
+                tracing::error!("this process cannot keep a copy of its log: {error}");
+            }
+            false
+        }
+    }
 }
 
 /// Repeats the attempt for as long as that can help.
@@ -94,7 +121,7 @@ fn attempt(log: &mut LogWriter, copy: Option<&MemoryCopy>) -> Result<String, Fai
 fn advice(error: &StorageError) -> String {
     match error {
         StorageError::FilesRemoved { .. } | StorageError::OtherLogInPlace { .. } => {
-            "Nothing was written".to_owned()
+            "Nothing was written in its place".to_owned()
         }
         StorageError::Io { source, .. } if source.kind() == ErrorKind::ReadOnlyFilesystem => {
             format!(

@@ -6,7 +6,7 @@ use crate::meta_properties::MetaProperties;
 use crate::own_snapshots::Origin;
 use crate::recovery::{check_partition_metadata, segments_in};
 use crate::segment::file_name;
-use quorate_base::OffsetAndEpoch;
+use quorate_base::{Offset, OffsetAndEpoch};
 use std::path::{Path, PathBuf};
 
 impl LogWriter {
@@ -30,7 +30,8 @@ impl LogWriter {
 
     fn saved_file(&self) -> Option<String> {
         let error = check_nothing_saved(self.disk.as_ref(), &self.dir).err()?;
-        matches!(error, StorageError::SavedFiles { .. }).then(|| error.to_string())
+        matches!(error, StorageError::SavedFiles { .. } | StorageError::DisplacedLog { .. })
+            .then(|| error.to_string())
     }
 
     /// An open file stays usable when its owner or mode changes, or its inode goes bad.
@@ -44,22 +45,32 @@ impl LogWriter {
         snapshot.chain(segments).find_map(|(path, opened)| why_unusable(path, &opened.err()?))
     }
 
-    /// A file that shows another log in this directory: another identity, a segment that this log never had, or a later snapshot.
+    /// A file that shows another log in this directory: a segment that this log does not have, a later snapshot, or another identity.
     pub(super) fn file_of_other_log(&self) -> Option<PathBuf> {
-        let segments = segments_in(self.disk.as_ref(), &self.dir).unwrap_or_default();
-        let (snapshots, shared) = (self.snapshots(), read_lock(&self.shared));
-        let is_own = |base: &i64| shared.segments.iter().any(|it| it.base_offset == *base);
-        let segment = segments.into_iter().find(|it| !is_own(it));
+        self.unknown_segment_from(0).or_else(|| self.file_of_later_or_foreign_log())
+    }
+
+    /// The same without the segments that an old copy of this log may have.
+    pub(super) fn file_of_later_or_foreign_log(&self) -> Option<PathBuf> {
+        let (snapshots, end) = (self.snapshots(), read_lock(&self.shared).log_end);
         let is_later = |id: &OffsetAndEpoch| {
-            id.offset > shared.log_end && self.own_snapshots.origin(*id) == Origin::Foreign
+            id.offset > end && self.own_snapshots.origin(*id) == Origin::Foreign
         };
         let snapshot = snapshots.newest().ok().flatten().filter(is_later);
         let has_other_identity = self.changed_identity().is_ok_and(|it| it.is_some());
         let identity = self.meta_properties.as_ref().filter(|_| has_other_identity);
-        segment
-            .map(|it| self.dir.join(file_name(it)))
+        self.unknown_segment_from(end)
             .or(snapshot.map(|it| snapshots.path(it)))
             .or(identity.map(|(path, _)| path.clone()))
+    }
+
+    /// A segment in the directory that this log does not have, and that begins at this offset or later.
+    fn unknown_segment_from(&self, offset: Offset) -> Option<PathBuf> {
+        let segments = segments_in(self.disk.as_ref(), &self.dir).unwrap_or_default();
+        let shared = read_lock(&self.shared);
+        let is_own = |base: &i64| shared.segments.iter().any(|it| it.base_offset == *base);
+        let found = segments.into_iter().find(|it| *it >= offset && !is_own(it));
+        found.map(|it| self.dir.join(file_name(it)))
     }
 
     fn changed_identity(&self) -> Result<Option<String>, StorageError> {

@@ -324,10 +324,7 @@ impl LogWriter {
     /// Returns the files that could not get their own name. Each other copy is opened, so that the next attempt knows it as its own.
     fn write_files(&mut self) -> Result<Vec<PathBuf>, StorageError> {
         self.check_no_original_remains()?;
-        // A log that still has a name is not lost with this process.
-        if !last(&read_lock(&self.shared)).file.has_any_name() {
-            self.check_not_displaced()?;
-        }
+        self.check_not_displaced()?;
         self.put_back_directory()?;
         let (older, needed) = {
             let shared = read_lock(&self.shared);
@@ -388,7 +385,7 @@ pub(crate) fn check_nothing_saved(disk: &dyn Disk, dir: &Path) -> Result<(), Sto
     let mut names = disk.list(dir).at("list", dir)?;
     names.retain(|it| it.ends_with(SAVED_SUFFIX));
     if names.is_empty() {
-        return Ok(());
+        return super::displaced::check_none_displaced(disk, dir);
     }
     Err(StorageError::SavedFiles { dir: dir.to_owned(), names })
 }
