@@ -56,6 +56,8 @@ fn committed_topics(snapshots: &Snapshots, log: OwnLog) -> Result<BTreeSet<Uuid>
             topics.extend(values.into_iter().filter_map(created_topic));
         }
     }
+    // Kafka saves no committed offset. After a takeover, any record may be committed.
+    let committed = if log.committed <= from { Offset::MAX } else { log.committed };
     loop {
         let bytes = log.reader.read(from, READ_BYTES)?;
         if bytes.is_empty() {
@@ -69,7 +71,7 @@ fn committed_topics(snapshots: &Snapshots, log: OwnLog) -> Result<BTreeSet<Uuid>
             }
             for record in batch.records().flatten() {
                 match record.value.map(MetadataRecord::decode_framed) {
-                    Some(Ok((MetadataRecord::Topic(it), _))) if record.offset < log.committed => {
+                    Some(Ok((MetadataRecord::Topic(it), _))) if record.offset < committed => {
                         topics.insert(it.topic_id);
                     }
                     // A deletion may be committed, although this node does not know that.

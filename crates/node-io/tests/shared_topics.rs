@@ -106,6 +106,14 @@ fn snapshot_of_a_new_quorum_is_refused() {
 }
 
 #[test]
+fn all_topics_count_without_a_committed_offset() {
+    assert!(!takes(with_log(&[deletion(7), topic(1)]), 0, &of_kafka(&[2])));
+    let dir = with_log(&[deletion(7), topic(1)]);
+    write(&dir.snapshots, OffsetAndEpoch { offset: 1, epoch: 1 }, &[]);
+    assert!(!takes(dir, 1, &of_kafka(&[2])), "only its snapshot is known to be committed");
+}
+
+#[test]
 fn one_shared_topic_is_enough() {
     assert!(takes(with_log(&[topic(1), topic(2)]), 2, &of_kafka(&[3, 2])));
 }
