@@ -204,6 +204,8 @@ fn closed_terminal_does_not_kill_a_broker_that_stops() {
     node.await_text("terms", &broker.to_string());
     signal("-HUP", server.0.id());
     node.await_text("log", "ignoring SIGHUP");
+    signal("-TERM", server.0.id());
+    node.await_text("log", "ignoring this stop signal");
     fs::remove_file(node.path("hold")).unwrap();
     assert_eq!(server.exit_code(), Some(0));
 }

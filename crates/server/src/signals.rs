@@ -35,7 +35,7 @@ pub(crate) fn exit_on_signal(runtime: &Runtime) -> Option<AbortHandle> {
     Some(task.abort_handle())
 }
 
-/// SIGTERM, SIGINT and SIGHUP start a clean shutdown: a leader resigns first. A later SIGTERM or SIGINT ends
+/// SIGTERM, SIGINT and SIGHUP start a clean shutdown: a leader resigns first. The second SIGTERM or SIGINT ends
 /// the process within seconds. The handlers are installed when this returns, and so before the server says that it is ready.
 pub(crate) fn shut_down_on_signal(
     runtime: &Runtime,
@@ -69,18 +69,15 @@ async fn handle(
     telemetry: Arc<Telemetry>,
     broker: Option<SupervisedBroker>,
 ) {
+    let mut was_asked_to_stop = false;
     for times in 0.. {
-        tokio::select! {
-            _ = term.recv() => {}
-            _ = int.recv() => {}
-            Some(()) = async { hup.as_mut()?.recv().await } => {
-                // A terminal that closes can send two: one from its shell, and one from the kernel.
-                if times > 0 {
-                    tracing::info!("ignoring SIGHUP: the shutdown has already begun");
-                    continue;
-                }
-            }
-        }
+        let is_hangup = tokio::select! {
+            _ = term.recv() => false,
+            _ = int.recv() => false,
+            Some(()) = async { hup.as_mut()?.recv().await } => true,
+        };
+        // A terminal that closes can send SIGHUP twice. systemd can send it with SIGTERM, and either may be seen first.
+        let is_second = !is_hangup && std::mem::replace(&mut was_asked_to_stop, true);
         if times == 0 {
             tracing::info!("received a stop signal, shutting down (a leader resigns first)");
             telemetry.stop();
@@ -91,6 +88,9 @@ async fn handle(
                 }
                 core.tell(Event::Shutdown);
             });
+        } else if !is_second {
+            let name = if is_hangup { "SIGHUP" } else { "this stop signal" };
+            tracing::info!("ignoring {name}: the shutdown has already begun");
         } else {
             if let Some(broker) = &broker {
                 let _ = tokio::time::timeout(LAST_CHANCE, broker.kill()).await;
