@@ -3,7 +3,7 @@
 //! A separate thread writes them. Standard error may be a pipe that no process is reading. Then lines are dropped and
 //! counted, because a controller must not wait for its log.
 
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, Write};
 use std::sync::Arc;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
@@ -50,10 +50,8 @@ pub fn start(level: &str) -> io::Result<()> {
     };
     let lines = Lines::write_to(io::stderr(), LINES_MAX)?;
     let lines = LINES.get_or_init(|| lines).clone();
-    let layer = tracing_subscriber::fmt::layer()
-        .with_writer(move || lines.clone())
-        .with_target(false)
-        .with_ansi(io::stderr().is_terminal());
+    let layer =
+        tracing_subscriber::fmt::layer().with_writer(move || lines.clone()).with_target(false);
     // Fails only if a test has already set up logging.
     let _ = tracing_subscriber::registry().with(targets).with(layer).try_init();
     Ok(())
