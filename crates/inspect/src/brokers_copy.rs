@@ -262,15 +262,18 @@ fn new_folder(broker: NodeId, dirs: &[PathBuf], before: &Image, after: &Image) -
     })
 }
 
-/// The newest snapshot, and the segments with later records. Together they have all metadata.
+/// The newest whole snapshot, and the segments with later records. Together they have all metadata.
 fn newest_files(log: &LogState) -> Vec<PathBuf> {
-    let snapshot = log.snapshots.iter().max_by_key(|it| it.id.offset);
+    let snapshot = log.snapshots.iter().filter(|it| it.is_whole).max_by_key(|it| it.id.offset);
+    // Parts of a later one may still help.
+    let snapshots =
+        log.snapshots.iter().filter(|it| Some(it.id.offset) >= snapshot.map(|it| it.id.offset));
     let from = snapshot.map_or(0, |it| it.id.offset);
     // After damage, the ends of the segments are unknown.
     let is_unread = |path| log.damaged.as_ref().is_some_and(|(damaged, _)| path >= damaged);
     let segments = log.segments.iter().filter(|it| it.end_offset > from || is_unread(&it.path));
     let segments = segments.map(|it| &it.path);
-    segments.chain(snapshot.map(|it| &it.path)).cloned().collect()
+    segments.chain(snapshots.map(|it| &it.path)).cloned().collect()
 }
 
 #[cfg(test)]

@@ -103,7 +103,8 @@ impl Inspection {
             keys.filter(|it| it.directory_id.is_some() && it.directory_id == meta.directory_id);
         let listed: Vec<NodeId> = same.map(|it| it.id).collect();
         let listed = listed.first().copied().filter(|_| !listed.contains(&meta.node_id));
-        self.vote.owner.filter(|it| *it != meta.node_id).or(listed)
+        // Two nodes from one image share a directory id, so the vote knows better.
+        self.vote.owner.or(listed).filter(|it| *it != meta.node_id)
     }
 
     /// The newest snapshot and its cluster, if that is not the one in `meta.properties`. No controller starts on it.

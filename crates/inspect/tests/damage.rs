@@ -454,6 +454,16 @@ fn a_missing_directory_id_matters_to_a_voter_only() {
 }
 
 #[test]
+fn own_vote_outweighs_a_shared_directory_id() {
+    let case = Case { golden: Golden::new("4.3.0/controller-1") };
+    case.meta(|text| replace_line(&text, "node.id", "2"));
+    let mut found = inspect(&InspectOptions::of(&case.golden.root));
+    assert_eq!(found.other_owner(), Some(NodeId(1)));
+    found.vote.owner = Some(NodeId(2));
+    assert_eq!(found.other_owner(), None);
+}
+
+#[test]
 fn what_is_no_directory_is_told() {
     let case = Case { golden: Golden::new("4.3.0/controller-1") };
     for (path, code) in [
