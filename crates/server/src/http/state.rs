@@ -159,6 +159,12 @@ impl HttpState {
     /// node, so this is checked for each request, and not left to the next report of [`Risks`].
     pub fn readiness(&self, view: Option<&CoreView>, now: Now) -> Result<(), String> {
         health::ready(&self.signs(view, now))?;
+        if !self.image().features.has_metadata_version() {
+            // Until then, the tools would take this quorum for one of Kafka before 3.7, or overlook it.
+            return Err(
+                "starting: the first records of this quorum are not committed yet".to_owned()
+            );
+        }
         let mut voters = view.iter().flat_map(|it| &it.node.quorum.voters);
         let has_peers = voters.any(|it| it.key.id != self.identity.node_id);
         match self.risks.get().filter(|_| has_peers).and_then(|it| it.denied(&self.image())) {
