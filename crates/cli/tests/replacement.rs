@@ -281,3 +281,16 @@ fn other_controller_at_the_old_address_may_keep_running() {
     fs::write(node.file(), moved).unwrap();
     dry_run(&node, &first, &[]).assert_out(0, "make controller 3 a voter");
 }
+
+#[test]
+fn new_static_voter_is_no_success_while_the_old_one_runs() {
+    let all = crate::support::three::three_with(&[], &[]);
+    let _servers = Vec::from_iter(all.iter().map(|it| it.start()));
+    all.iter().for_each(|it| it.await_ready());
+    let voters = Vec::from_iter(all.iter().map(|it| format!("{}@{}", it.id, it.address)));
+    let node = Node::voter(3, &voters.join(","));
+    let new = crate::support::running::start(node, &[], quorate_testkit::free_port(), &[]);
+    wait_for("it runs", || quorate_client::Admin::connect(&new.address).ok());
+    let line = ["quorum", "replace-controller", "-c", &new.node.file(), "-b", &all[0].address];
+    quorate(&line).assert_err(3, "the old directory may be alive");
+}

@@ -4,11 +4,12 @@
 use crate::quorum::DIRECT_METADATA_VERSION;
 use crate::resource_type::BROKER;
 use crate::{CONTROLLERS, ClientError, Connection, Options};
-use quorate_base::NodeId;
+use quorate_base::{NodeId, Uuid};
 use quorate_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use quorate_protocol::messages::{
     ApiVersionsRequest, DescribeClusterRequest, DescribeConfigsRequest,
 };
+use quorate_protocol::own_tags::wanted_directory;
 use quorate_protocol::{ApiKey, ErrorCode};
 
 /// The first version of ApiVersions that can name a node.
@@ -63,10 +64,26 @@ impl Connection {
 
     /// Whether the server says that it is not this node of this cluster. That needs no permission.
     pub fn is_other_node(&mut self, cluster_id: &str, node: NodeId) -> Result<bool, ClientError> {
+        self.refuses(identity_request(cluster_id, node))
+    }
+
+    /// Whether the server says that it is this node, but with another directory. Only Quorate can say that.
+    pub fn is_namesake(
+        &mut self,
+        cluster_id: &str,
+        node: NodeId,
+        directory: Uuid,
+    ) -> Result<bool, ClientError> {
+        let mut request = identity_request(cluster_id, node);
+        request.unknown_tags = wanted_directory(directory);
+        Ok(!self.is_other_node(cluster_id, node)? && self.refuses(request)?)
+    }
+
+    fn refuses(&mut self, request: ApiVersionsRequest) -> Result<bool, ClientError> {
         if self.version_for(ApiKey::ApiVersions) < Some(FIRST_WITH_IDENTITY) {
             return Ok(false);
         }
-        let response = self.call(identity_request(cluster_id, node))?;
+        let response = self.call(request)?;
         Ok(response.error_code == ErrorCode::RebootstrapRequired.code())
     }
 

@@ -4,6 +4,7 @@ use crate::desk::{Desk, config, name};
 use quorate_base::{NodeId, Uuid};
 use quorate_controller::decide::acls::{create_acls, describe_acls};
 use quorate_controller::decide::configs::incremental_alter_configs;
+use quorate_controller::decide::old_voters::values_at_risk;
 use quorate_metadata::Image;
 use quorate_protocol::messages::create_acls_request::AclCreation;
 use quorate_protocol::messages::incremental_alter_configs_request::{
@@ -23,6 +24,16 @@ fn errors(max_supported_version: i16, voter: i32) -> [&'static str; 2] {
 }
 
 fn errors_with(setting: &str, max_supported_version: i16, voter: i32) -> [&'static str; 2] {
+    decide(21, setting, max_supported_version, voter).0
+}
+
+/// The same at this metadata.version, with the warning that `status` shows once controller 77 votes.
+fn decide(
+    level: i16,
+    setting: &str,
+    max_supported_version: i16,
+    voter: i32,
+) -> ([&'static str; 2], Option<String>) {
     let feature = ControllerFeature {
         name: "metadata.version".into(),
         max_supported_version,
@@ -51,19 +62,22 @@ fn errors_with(setting: &str, max_supported_version: i16, voter: i32) -> [&'stat
         ..Default::default()
     }];
     let acl = CreateAclsRequest { creations, ..Default::default() };
-    let (codes, _) = Desk::guarded(21, true).decide(|env, draft, context| {
+    let ((codes, warning), _) = Desk::guarded(level, true).decide(|env, draft, context| {
         env.raft.voters.push(NodeId(voter));
-        draft.push(RegisterControllerRecord {
-            controller_id: 77,
-            features: vec![feature],
-            ..Default::default()
-        });
-        [
+        if draft.image().features.metadata_version().supports_controller_registration() {
+            draft.push(RegisterControllerRecord {
+                controller_id: 77,
+                features: vec![feature],
+                ..Default::default()
+            });
+        }
+        let codes = [
             incremental_alter_configs(env, draft, context, &setting).responses[0].error_code,
             create_acls(env, draft, &acl).results[0].error_code,
-        ]
+        ];
+        (codes, values_at_risk(draft.image(), &[NodeId(77)]))
     });
-    codes.map(name)
+    (codes.map(name), warning)
 }
 
 #[test]
@@ -78,6 +92,24 @@ fn setting_of_4_4_is_refused_next_to_kafka_4_3() {
     let of = |level| errors_with("streams.task.offset.interval.ms", level, 77)[0];
     assert_eq!([30, 33].map(of), ["UNSUPPORTED_VERSION", "NONE"]);
     assert_eq!(errors(30, 77)[0], "NONE");
+}
+
+#[test]
+fn new_values_are_refused_while_voters_cannot_register() {
+    assert_eq!(decide(14, TIMEOUT, 33, 77).0, ["UNSUPPORTED_VERSION"; 2]);
+    assert_eq!(decide(14, TIMEOUT, 33, 1).0, ["NONE"; 2], "it is the only voter");
+}
+
+#[test]
+fn older_voter_that_is_added_later_is_named() {
+    let of_4_4 = "streams.task.offset.interval.ms";
+    for (setting, level, lost) in
+        [(TIMEOUT, 21, "groups"), (TIMEOUT, 25, "ACLs"), (of_4_4, 30, "4.4")]
+    {
+        let warning = decide(21, setting, level, 78).1.expect(lost);
+        assert!(warning.contains("Controller 77") && warning.contains(lost), "{warning}");
+    }
+    assert_eq!([decide(21, TIMEOUT, 30, 78).1, decide(21, of_4_4, 33, 78).1], [None, None]);
 }
 
 #[test]

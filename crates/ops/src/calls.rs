@@ -57,6 +57,29 @@ pub fn can_lead(
     why.map_or(Ok(()), Err)
 }
 
+/// The leader counts a voter that fetches over an old connection. But its own removal causes an election, which needs new ones.
+/// They may lead to another process.
+pub fn rest_takes_connections(
+    observed: &ObservedQuorum,
+    id: NodeId,
+    needed: usize,
+) -> Result<(), String> {
+    if id != observed.leader_id || electors(observed).len() >= needed {
+        return Ok(());
+    }
+    let mut counted =
+        observed.voters.iter().filter(|(other, it)| **other != id && observed.is_caught_up(it));
+    let why_needed = |other: NodeId| match observed.unreachable_reason(other) {
+        Some((address, why)) => Some(format!(
+            "the next election needs voter {other}, which takes no new connection at {address} ({why})"
+        )),
+        None => observed
+            .missing_vote(other)
+            .map(|why| format!("the next election needs voter {other}, but {why}")),
+    };
+    counted.find_map(|(other, _)| why_needed(*other)).map_or(Ok(()), Err)
+}
+
 /// Fails if none of several followers can open a new connection to the leader. `failed` has only those calls. The failure of
 /// one follower does not count, because its restart may be the repair.
 pub fn can_rejoin(electors: &[NodeId], failed: &FailedCalls) -> Result<(), String> {
@@ -98,4 +121,17 @@ fn ring_of_failed_calls_leaves_no_successor() {
     let ids = [1, 2, 3, 4].map(NodeId);
     let failed = (0..4).map(|at| ((ids[at], ids[(at + 1) % 4]), String::new())).collect();
     assert!(can_elect(&ids, 3, &failed).is_err());
+}
+
+#[cfg(test)]
+#[test]
+fn leader_is_not_removed_if_another_process_has_a_voters_address() {
+    use crate::health::TimedReport;
+    let mut observed = crate::quorum::tests::quorum(&[1, 2, 3].map(|id| (NodeId(id), Some(1))));
+    assert_eq!(rest_takes_connections(&observed, NodeId(1), 2), Ok(()));
+    let mut timed = TimedReport::default();
+    timed.report.no_vote = Some("it only observes".to_owned());
+    observed.reports.insert(NodeId(3), Ok(timed));
+    let why = rest_takes_connections(&observed, NodeId(1), 2).unwrap_err();
+    assert!(why.contains("needs voter 3") && why.contains("only observes"), "{why}");
 }

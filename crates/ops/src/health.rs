@@ -80,6 +80,7 @@ pub fn health(observed: &ObservedQuorum, reports: &Reports) -> Health {
     health.check_clocks(&known);
     health.compare_settings(&known);
     health.check_acls(&known);
+    health.problems.extend(known.values().find_map(|it| it.report.values_at_risk.clone()));
     health.add_refusals(&known);
     let expires = known.iter().filter_map(|(id, it)| Some((it.report.certificate_expires_ms?, id)));
     if let Some((ms, id)) = expires.min() {

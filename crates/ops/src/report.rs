@@ -158,6 +158,8 @@ pub struct NodeReport {
     pub voters_without_migration: Vec<NodeId>,
     /// How many ACLs it does not apply, because it has no authorizer.
     pub ignored_acls: usize,
+    /// Which voter runs a Kafka that drops values of the metadata.
+    pub values_at_risk: Option<String>,
     /// Why it gets no new ticket or token.
     pub not_renewed: Option<String>,
     /// Why it could not start with its metadata files, stores or keytabs as they are now.

@@ -4,6 +4,7 @@ use crate::health::view;
 use quorate_base::{NodeId, Uuid};
 use quorate_config::address::Listener;
 use quorate_metadata::Image;
+use quorate_protocol::records::FeatureLevelRecord;
 use quorate_raft::Role;
 use quorate_server::driver::clock::Clock;
 use quorate_server::driver::core::PublishedImage;
@@ -29,7 +30,7 @@ struct TestHttp {
     address: SocketAddr,
     board: Arc<HttpState>,
     views: watch::Sender<Option<Arc<CoreView>>>,
-    _published: watch::Sender<PublishedImage>,
+    published: watch::Sender<PublishedImage>,
     runtime: Runtime,
 }
 
@@ -69,7 +70,7 @@ impl TestHttp {
             .expect("a port");
         let address = bound.address;
         runtime.spawn(http::serve(bound, tls, http::Pages::of(board.clone()), limits));
-        TestHttp { address, board, views, _published: published, runtime }
+        TestHttp { address, board, views, published, runtime }
     }
 
     /// Keeps the only thread for slow work busy, until the result is dropped.
@@ -131,6 +132,11 @@ fn health_and_status_follow_the_view() {
     let (status, why) = http.get("/readyz");
     assert!(status == 503 && why.contains("starting"), "{why}");
     http.show(view(Role::Leader, "leader", http.board.now()));
+    let (status, why) = http.get("/readyz");
+    assert!(status == 503 && why.contains("first records"), "{why}");
+    let name = "metadata.version".into();
+    let level = FeatureLevelRecord { name, feature_level: 21, ..Default::default() }.into();
+    http.published.send_modify(|it| it.image.apply(&level).expect("it applies"));
     assert_eq!(http.get("/readyz").0, 200);
     let status: serde_json::Value = serde_json::from_str(&http.get("/status?hash=1").1).unwrap();
     assert_eq!(status["cluster_id"], "cluster-A");
@@ -154,7 +160,7 @@ fn health_and_status_follow_the_view() {
     }
     assert_eq!(status["waits_for"]["what"], "the leader is silent");
     assert_eq!(status["image_hash"]["offset"], 9);
-    let hash = format!("{:016x}", Image::empty().content_hash());
+    let hash = format!("{:016x}", http.board.image().content_hash());
     assert_eq!(status["image_hash"]["hash"], hash.as_str());
     http.show(view(Role::Follower, "follower", http.board.now()));
     let status: serde_json::Value = serde_json::from_str(&http.get("/status").1).unwrap();
@@ -178,6 +184,17 @@ fn health_and_status_follow_the_view() {
     http.board.telemetry.stop();
     assert!(http.get("/readyz").1.contains("stop signal"));
     assert_eq!(http.get("/nothing").0, 404);
+}
+
+#[test]
+fn voter_that_its_leader_does_not_count_reports_no_vote() {
+    let http = TestHttp::start(HttpLimits::default(), &[]);
+    for uncounted in [None, Some("the leader does not count this voter".to_owned())] {
+        let mut view = view(Role::Follower, "follower", http.board.now());
+        view.node.quorum.uncounted = uncounted.clone();
+        http.show(view);
+        assert_eq!(http.board.report().no_vote, uncounted);
+    }
 }
 
 #[test]

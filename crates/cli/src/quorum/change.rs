@@ -9,7 +9,7 @@ use quorate_base::{NodeId, ReplicaKey, Uuid};
 use quorate_client::{ClientError, DescribedQuorum, Quorum, host_port};
 use quorate_config::StorageConfig;
 use quorate_config::address::{is_all_interfaces, parse_listener};
-use quorate_ops::calls::electors;
+use quorate_ops::calls::rest_takes_connections;
 use quorate_ops::names::printable;
 use quorate_ops::report::{NodeReport, Question};
 use quorate_ops::stop_node::{is_follower_without_vote, migration_can_continue, voters_are_known};
@@ -254,11 +254,16 @@ pub fn check_address(quorum: &Quorum, cluster_id: &str, voter: &NewVoter) -> Res
     let address = host_port(&first.host, first.port);
     let is_other = questions::connect(&address, quorum.options())
         .and_then(|mut it| {
-            Ok(it.is_broker() || it.is_other_node(cluster_id, id).map_err(|it| it.to_string())?)
+            let text = |it: quorate_client::ClientError| it.to_string();
+            Ok(it.is_broker()
+                || it.is_other_node(cluster_id, id).map_err(text)?
+                || it.is_namesake(cluster_id, id, voter.directory_id).map_err(text)?)
         })
         .map_err(|why| format!("node {id} cannot be reached at {address} ({why})"))?;
     if is_other {
-        return Err(format!("a broker or another controller than {id} responds at {address}"));
+        return Err(format!(
+            "a broker or another controller than {id} responds at {address}, or one with another directory"
+        ));
     }
     Ok(())
 }
@@ -317,25 +322,6 @@ fn check_removal(quorum: &Quorum, observed: &ObservedQuorum, id: NodeId) -> Resu
         message: format!("refused, because the quorum needs controller {id}: {why}"),
         exit_code: 3,
     })
-}
-
-/// The leader counts a voter that fetches over an old connection. But its own removal causes an election, which needs new ones.
-fn rest_takes_connections(
-    observed: &ObservedQuorum,
-    id: NodeId,
-    needed: usize,
-) -> Result<(), String> {
-    if id != observed.leader_id || electors(observed).len() >= needed {
-        return Ok(());
-    }
-    let mut counted =
-        observed.voters.iter().filter(|(other, it)| **other != id && observed.is_caught_up(it));
-    match counted.find_map(|(other, _)| Some((other, observed.unreachable_reason(*other)?))) {
-        Some((other, (address, why))) => Err(format!(
-            "the next election needs voter {other}, which takes no new connection at {address} ({why})"
-        )),
-        None => Ok(()),
-    }
 }
 
 /// The controller of a properties file, with the directory id that its format gave it.

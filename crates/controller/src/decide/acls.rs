@@ -27,7 +27,7 @@ use std::collections::BTreeMap;
 
 const NO_AUTHORIZER: &str = "No Authorizer is configured.";
 const ANY: i8 = 1;
-const TWO_PHASE_COMMIT: i8 = 15;
+pub(super) const TWO_PHASE_COMMIT: i8 = 15;
 /// The `AclOperation` numbers that an entry may have: 2 (ALL) to 15 (TWO_PHASE_COMMIT).
 const OPERATIONS: std::ops::RangeInclusive<i8> = 2..=TWO_PHASE_COMMIT;
 /// The `ResourceType` numbers that an entry may have: 2 (TOPIC) to 7 (USER).

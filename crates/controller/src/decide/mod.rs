@@ -21,7 +21,7 @@ pub mod features;
 pub mod isr;
 mod java_pattern;
 mod names;
-mod old_voters;
+pub mod old_voters;
 pub mod partitions;
 pub mod producers;
 pub mod quotas;

@@ -60,6 +60,14 @@ fn check_connection_limits(image: &Image, findings: &mut Findings) {
         );
         findings.add(Warning, METADATA, crate::names::printable(&text));
     }
+    let rates = image.client_quotas.iter().filter_map(|(_, it)| it.get("connection_creation_rate"));
+    if let Some(lowest) = rates.copied().reduce(f64::min) {
+        let text = format!(
+            "addresses have the quota connection_creation_rate, the lowest {lowest} per second. Only Kafka's controllers apply it, also to \
+             each other and to the administrator. Check that it admits them"
+        );
+        findings.add(Warning, METADATA, text);
+    }
 }
 
 /// No feature level guards these settings.
@@ -186,6 +194,19 @@ mod tests {
             check(ReadMetadata::Complete(&image), true, &mut findings);
             assert!(findings.text().contains(name), "{findings:?}");
         }
+    }
+
+    #[test]
+    fn quota_for_connections_is_named() {
+        use quorate_protocol::records::{ClientQuotaRecord, client_quota_record::EntityData};
+        let entity = vec![EntityData { entity_type: "ip".into(), ..Default::default() }];
+        let key = "connection_creation_rate".into();
+        let (mut image, mut findings) = (image(&[]), Findings::default());
+        image
+            .apply(&ClientQuotaRecord { entity, key, value: 1.0, ..Default::default() }.into())
+            .unwrap();
+        check(ReadMetadata::Complete(&image), true, &mut findings);
+        assert!(findings.text().contains("the lowest 1 per second"), "{findings:?}");
     }
 
     #[test]

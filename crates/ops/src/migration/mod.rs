@@ -247,18 +247,20 @@ fn check_growth(
         "brokers that start again look at controller.quorum.bootstrap.servers only: put the new \
          controllers' addresses there, on brokers and controllers, before the last old one goes",
     );
-    for id in old {
-        let info = observed.info(*id);
-        let joins = info.and_then(|it| it.setting("controller.quorum.auto.join.enable"));
-        if joins == Some("true") {
-            findings.add(
-                Warning,
-                &format!("node {id}"),
-                "controller.quorum.auto.join.enable=true: once removed it would add itself again. \
-                 Stop it before you remove it",
-            );
-        }
+    // Such a node has to stop before its removal, so the others must be a majority.
+    let is_too_small = observed.voters.len().min(observed.voters.len() + new.len() - old.len()) < 2;
+    for id in old.iter().filter(|id| is_too_small && joins_again(observed, **id)) {
+        let text = "controller.quorum.auto.join.enable=true: once removed, it would add itself again, and its stop would end the \
+                    quorum. Restart it without that setting first";
+        findings.add(Refusal, &format!("node {id}"), text);
     }
+}
+
+/// Whether this controller adds itself again as soon as it is removed. Quorate does that only after a restart.
+fn joins_again(observed: &ObservedQuorum, id: NodeId) -> bool {
+    let setting = observed.info(id).and_then(|it| it.setting("controller.quorum.auto.join.enable"));
+    setting.is_some_and(|it| it.eq_ignore_ascii_case("true"))
+        && observed.program(id) != Program::Quorate
 }
 
 /// A node with both roles may be that broker.
@@ -352,4 +354,37 @@ fn voter_with_an_unknown_program_is_not_done() {
     let observed = crate::quorum::tests::quorum(&[(NodeId(1), Some(0))]);
     let old = to_replace(&observed, &[], Method::InPlace, true, &mut Findings::default());
     assert_eq!(old, [NodeId(1)]);
+}
+
+#[cfg(test)]
+#[test]
+fn voter_that_would_join_again_stops_before_its_removal() {
+    use crate::quorum::{Controller, ControllerInfo, Setting};
+    let joins =
+        Setting { value: Some("true".into()), in_file: true, default: None, file_value: None };
+    let info = ControllerInfo {
+        program: Program::Kafka,
+        supported: BTreeMap::new(),
+        settings: [("controller.quorum.auto.join.enable".to_owned(), joins)].into(),
+    };
+    let new =
+        NodeFile::new(Path::new("new"), Properties::parse(b"node.id=9", "new").unwrap()).unwrap();
+    for count in 1..=3 {
+        let voters = Vec::from_iter((1..=count).map(|id| (NodeId(id), Some(0))));
+        let mut observed = crate::quorum::tests::quorum(&voters);
+        observed
+            .controllers
+            .insert(NodeId(1), Controller { address: "n1:9093".into(), info: Ok(info.clone()) });
+        let mut findings = Findings::default();
+        check_growth(&observed, &[&new], &[NodeId(1)], &[], &mut findings);
+        assert_eq!(findings.text().contains("without that setting"), count == 1);
+        let commands = steps::Commands {
+            observed: &observed,
+            to_kafka: false,
+            accept_outage: false,
+            bootstrap: String::new(),
+        };
+        let steps = commands.grow_and_shrink(&[NodeId(1)], &[&new]);
+        assert_eq!(steps.last().unwrap().text, "remove node 1 from the voters");
+    }
 }

@@ -94,7 +94,11 @@ impl Commands<'_> {
             _ => self.ask(id),
         };
         *voters -= 1;
-        [ask, Step::new(id, &text, Some(command)), stop(id)]
+        let remove = Step::new(id, &text, Some(command));
+        match super::joins_again(self.observed, id) {
+            true => [ask, stop(id), remove],
+            false => [ask, remove, stop(id)],
+        }
     }
 
     fn ask(&self, id: NodeId) -> Step {

@@ -34,6 +34,8 @@ impl HttpState {
                 .iter()
                 .flat_map(|it| &it.node.quorum.missing_vote)
                 .map(missing_vote)
+                // The leader may still count the fetches of the process that had this address before.
+                .chain(view.iter().filter_map(|it| it.node.quorum.uncounted.clone()))
                 .next(),
             has_empty_log: view.as_ref().is_some_and(|it| it.node.status.log_end == 0),
             wall_ms: now.wall_ms,
@@ -77,6 +79,7 @@ impl HttpState {
             unusable_file: of_metadata.or(of_login).or(files.forbidden_file),
             unwritable: self.unwritable(view.as_deref(), now),
             ignored_acls: risks.map_or(0, |it| it.ignored_acls(&image)),
+            values_at_risk: quorate_controller::decide::old_voters::values_at_risk(&image, &voters),
             refusals: telemetry.audit.refusals(),
             shared_settings: risks.map(|it| it.shared_settings.clone()).unwrap_or_default(),
         }

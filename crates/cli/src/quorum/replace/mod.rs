@@ -302,16 +302,18 @@ fn check_voter(
         return check_former_voter(id, local, is_set_aside, quorum, view);
     };
     // The leader sees only the id of a static voter. That voter may be the process that runs on this directory.
-    if view.is_static() && local.holder.is_some() {
-        return Ok(());
-    }
-    if local.holder.is_none() {
+    let may_be_voter = view.is_static() && local.holder.is_some();
+    let own = local.meta.as_ref().and_then(|it| it.directory_id).filter(|_| may_be_voter);
+    if local.holder.is_none() || own.is_some() {
         for address in addresses_of(id, config, described) {
             let client = Options { connect_timeout: CONNECT_TIMEOUT, ..quorum.options().clone() };
-            let is_gone = match Connection::connect(&address, client) {
+            let is_gone = match (Connection::connect(&address, client), own) {
+                (Ok(mut it), Some(own)) => {
+                    !it.is_namesake(&view.cluster_id, id, own).unwrap_or(false)
+                }
                 // Another machine may have got that address.
-                Ok(mut it) => it.is_other_node(&view.cluster_id, id).unwrap_or(false),
-                Err(why) => matches!(why, ClientError::Connect { .. }),
+                (Ok(mut it), None) => it.is_other_node(&view.cluster_id, id).unwrap_or(false),
+                (Err(why), _) => may_be_voter || matches!(why, ClientError::Connect { .. }),
             };
             if !is_gone {
                 return Err(refused(format!(
@@ -321,6 +323,9 @@ fn check_voter(
                 )));
             }
         }
+    }
+    if may_be_voter {
+        return Ok(());
     }
     await_silence(quorum, old, view)
 }
