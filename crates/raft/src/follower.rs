@@ -470,7 +470,7 @@ impl AsFollower<'_> {
         let agrees_until = if remote.offset < self.log.start() { remote.offset } else { point };
         if agrees_until < self.committed_floor() {
             // Committed records are never truncated: a leader that requires it has lost data.
-            return Err(self.leader_lacks_committed(agrees_until));
+            return Err(self.refuse_after_all(cx, agrees_until));
         } else if point >= self.log.end().offset {
             let end = self.log.end();
             return Err(format!(

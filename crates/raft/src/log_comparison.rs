@@ -281,12 +281,18 @@ impl AsFollower<'_> {
         if end <= 0 || !(is_too_short || is_too_old) {
             return Ok(());
         }
+        Err(self.refuse_after_all(cx, end.min(self.committed_floor()) - 1))
+    }
+
+    /// A response shows that the leader lacks the committed records from `lacks_from` on. It may have been accepted before, because
+    /// there was no batch to compare. Returns the reason for the log.
+    pub(crate) fn refuse_after_all(&mut self, cx: &mut Cx, lacks_from: Offset) -> String {
         self.refuse_log(cx);
         let until = self.log.end().offset;
         if let Some(state) = self.state_mut() {
             state.leader_log = LeaderLog::AgreesUntil(until);
         }
-        Err(self.leader_lacks_committed(end.min(self.committed_floor()) - 1))
+        self.leader_lacks_committed(lacks_from)
     }
 
     /// Handles the response to a fetch of the batch to compare. True if the logs are the same, so that the response can

@@ -179,11 +179,16 @@ fn leader_that_lacks_end_of_own_snapshot_has_lost_records() {
     };
     let (mut one, _) = setup.start();
     let (rpc, _) = one.follow(2, 5);
+    one.ignores_describe = true;
     let diverging_epoch = EpochEndOffset { epoch: 4, end_offset: 8, ..Default::default() };
     let actions =
         one.respond_to_fetch(rpc, PartitionData { diverging_epoch, ..from(NodeId(2), 5) });
     assert!(warnings(&actions).contains("replace-controller"), "{actions:?}");
     assert_eq!(one.raft.log_end(), at(10, 4));
+    assert_eq!(one.raft.leader(), None, "the leader's next snapshot would hide the loss");
+    let asked = std::iter::repeat_with(|| one.timeout()).take(10).find_map(|it| sent_describe(&it));
+    one.respond(asked.expect("it asks which quorum that is"), described_with_known_voters(2, 5));
+    assert_eq!(one.saved_mark.refused_epoch, Some(5));
 }
 
 /// The quorum has lost records, and a snapshot of a later leader hides that. This replica has restarted in between.

@@ -58,7 +58,7 @@ fn assert_passes_with_first_voters_formatted(seed: u64) {
 /// a copied vote, a new voter that was far behind, and a later leader's list.
 #[test]
 fn seeds_with_mistakes_that_once_failed_are_clean() {
-    for seed in [112_973, 113_965, 117_467, 147_113, 190_752, 211_225] {
+    for seed in [112_973, 113_965, 117_467, 147_113, 190_752, 211_225, 1_606_379] {
         assert_passes_with_mistakes(seed);
     }
 }
