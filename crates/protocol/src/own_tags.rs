@@ -32,7 +32,8 @@ pub const RECEIVING: u32 = 20_488;
 pub const CURRENT_LIST: u32 = 20_489;
 /// In a DescribeQuorum response, without content: nobody has used this log since it was recovered or restored.
 pub const UNUSED: u32 = 20_490;
-/// In the fetch of an observer, without content: it has not caught up since its disk was new, and would not vote.
+/// In the fetch of an observer, without content: it would not vote. It has not caught up since its disk was new, or its leader lacks
+/// its first listener.
 pub const CATCHING_UP: u32 = 20_491;
 /// In an ApiVersions request: the directory id of the wanted node, as 16 bytes. A node with another one refuses the request.
 pub const WANTED_DIRECTORY: u32 = 20_492;

@@ -5,6 +5,7 @@ use crate::handler::AsFollower;
 use crate::own_address::is_own_response;
 use crate::peers::{Outstanding, Purpose};
 use crate::raft::{Cx, Raft};
+use crate::reported_address::is_local;
 use crate::role::RoleState;
 use crate::same_quorum::{describe_request, described_partition};
 use crate::voter_update::probe_request;
@@ -46,6 +47,11 @@ impl AsFollower<'_> {
         if self.is_voter() {
             self.call_own_addresses(cx);
             return update_due && self.report_entry(cx, to);
+        }
+        if let Some(why) = self.why_unfit_to_join() {
+            let me = self.config.node_id;
+            self.warn_once_a_minute(cx, me, why);
+            return false;
         }
         let may_join = self.config.auto_join && self.kraft_version() > 0 && !self.was_voter;
         if !may_join || !join_due || !self.is_caught_up() || self.broker_has_own_id {
@@ -151,12 +157,17 @@ impl AsFollower<'_> {
         result: &Result<PeerResponse, RpcFailure>,
     ) {
         let Some(state) = self.state_mut() else { return };
-        state.reaches_itself = is_own_response(result);
+        let leader = state.leader;
+        // Only a leader on the same machine could call such an address.
+        let is_private = is_local(&call.to.host)
+            && self.leader_address(leader).is_some_and(|it| !is_local(&it.host));
+        let Some(state) = self.state_mut() else { return };
+        state.reaches_itself = is_own_response(result) && !is_private;
         if state.reaches_itself {
             return self.peers_mut().succeeded(&call.to);
         }
         let why = format!(
-            "voter {} is silent, but this controller does not take its place, because it does not reach itself at {}:{}. Check \
+            "voter {} is silent, but this controller does not take its place, because the leader may not reach it at {}:{}. Check \
              node.id and advertised.listeners",
             self.config.node_id, call.to.host, call.to.port
         );

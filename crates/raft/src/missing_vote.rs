@@ -35,10 +35,24 @@ impl Raft {
     /// Adds to the tagged fields of a fetch. A leader cannot see whether its responses arrive, and must not add a voter that
     /// would not vote. With two voters, the next loss of the leader would stop the quorum for good.
     pub(crate) fn add_catching_up(&self, mut tags: UnknownTags) -> UnknownTags {
-        if self.recovery_due.is_some() && !self.is_voter() {
+        if self.recovery_due.is_some() && !self.is_voter() || self.why_unfit_to_join().is_some() {
             tags.insert(CATCHING_UP, Bytes::new());
         }
         tags
+    }
+
+    /// An observer calls the address at which it has found its leader. A voter calls the one with the name of its first listener.
+    pub(crate) fn why_unfit_to_join(&self) -> Option<String> {
+        let RoleState::Follower(state) = &self.role else { return None };
+        let (leader, listener) = (self.voters().get(state.leader)?, &self.config.default_listener);
+        let may_join = self.config.is_controller && self.kraft_version() > 0 && !self.is_voter();
+        (may_join && leader.endpoint(listener).is_none()).then(|| {
+            format!(
+                "this controller cannot become a voter: its first name in controller.listener.names is {listener}, and leader {} has \
+                 no such listener. Put a listener first that all controllers have",
+                state.leader
+            )
+        })
     }
 
     /// Why this controller does not vote although the quorum counts it as a voter. `None` if it votes, or if the quorum

@@ -127,7 +127,7 @@ impl AsFollower<'_> {
 }
 
 /// Whether this host is the caller's own machine, whoever calls.
-fn is_local(host: &str) -> bool {
+pub(crate) fn is_local(host: &str) -> bool {
     host.eq_ignore_ascii_case("localhost")
         || host.parse::<IpAddr>().is_ok_and(|it| it.is_loopback() || it.is_unspecified())
 }

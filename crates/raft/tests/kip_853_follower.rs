@@ -480,6 +480,20 @@ fn auto_join_does_not_replace_a_working_voter() {
 }
 
 #[test]
+fn auto_join_at_localhost_removes_no_voter() {
+    let setup = Setup { auto_join: true, host: "localhost", ..in_log(&[2, 3].map(NodeId)) };
+    let mut observer = Following::start(setup);
+    observer.own_hosts.push("localhost");
+    observer.change(&[former(), voter(2), voter(3)]);
+    for _ in 0..10 {
+        observer.pass(10_000);
+        let (rpc, request) = observer.others.pop().expect("a request");
+        assert!(matches!(request, PeerRequest::DescribeQuorum(_)), "{request:?}");
+        observer.respond(rpc, namesake_fetched(-1));
+    }
+}
+
+#[test]
 fn auto_join_does_not_remove_a_voter_that_has_returned() {
     let mut observer = joining(&[former(), voter(2), voter(3)]);
     observer.describe_namesake_until_removal(-1);

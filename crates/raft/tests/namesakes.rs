@@ -1,11 +1,11 @@
-//! A further machine has a copy of another controller's file, and joins by itself.
+//! A further machine with a wrong file, such as a copy of another controller's, wants to become a voter.
 
 use crate::replica::add_request;
 use crate::support::{Kind, World, directory, endpoint, settled};
 use quorate_base::{NodeId, Uuid};
 use quorate_protocol::messages::AddRaftVoterRequest;
 use quorate_protocol::{AnyResponse, ErrorCode};
-use quorate_raft::PeerRequest;
+use quorate_raft::{Endpoint, PeerRequest};
 use std::time::Duration;
 
 const COPY: NodeId = NodeId(9);
@@ -45,4 +45,21 @@ fn copy_that_cannot_be_called_removes_no_voter() {
     world.crash(id);
     world.run(Duration::from_secs(30));
     assert_eq!(directory_of(&world, leader, id), Some(directory(id)));
+}
+
+#[test]
+fn controller_with_another_first_listener_is_not_added() {
+    for auto_join in [false, true] {
+        let ((mut world, leader), id) = (settled(Kind::Dynamic, &[NodeId(1)]), NodeId(2));
+        world.add_node(id, directory(id));
+        let config = &mut world.nodes.get_mut(&id).expect("a node").config;
+        config.listeners.insert(0, Endpoint { name: "NEW".into(), ..endpoint(id) });
+        (config.default_listener, config.auto_join) = ("NEW".into(), auto_join);
+        world.start(id);
+        world.run(Duration::from_secs(5));
+        assert_eq!(world.raft(id).leader().map(|it| it.0), Some(leader));
+        world.add_voter(leader, id);
+        world.run(Duration::from_secs(20));
+        assert_eq!(directory_of(&world, leader, id), None);
+    }
 }
