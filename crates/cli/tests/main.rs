@@ -11,6 +11,7 @@ mod combined;
 mod connection_limits;
 mod container;
 mod deleted_log;
+mod displaced_log;
 mod documents;
 mod dump;
 mod explain;

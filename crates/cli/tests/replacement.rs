@@ -16,7 +16,7 @@ fn dry_run(node: &Node, quorum: &Running, more: &[&str]) -> Answer {
     quorate(&[&line[..], &["--dry-run"], more].concat())
 }
 
-fn copy(from: &Path, to: &Path) {
+pub fn copy(from: &Path, to: &Path) {
     assert!(Command::new("cp").arg("-a").args([from, to]).status().unwrap().success());
 }
 
@@ -293,4 +293,16 @@ fn new_static_voter_is_no_success_while_the_old_one_runs() {
     wait_for("it runs", || quorate_client::Admin::connect(&new.address).ok());
     let line = ["quorum", "replace-controller", "-c", &new.node.file(), "-b", &all[0].address];
     quorate(&line).assert_err(3, "the old directory may be alive");
+}
+
+#[test]
+fn replaced_directory_starts_after_a_displaced_log() {
+    let first = alone(&[]);
+    let [_second, third] = [2, 3].map(|id| added(&first, id));
+    let (node, _) = third.stop();
+    let note = node.dir().join(quorate_storage::DISPLACED);
+    fs::write(&note, "").unwrap();
+    let line = ["quorum", "replace-controller", "-c", &node.file(), "-b", &first.address];
+    let answer = quorate(&[&line[..], &["--start", "false"]].concat());
+    assert!(answer.out.contains("Formatted") && !note.exists(), "{answer:?}");
 }

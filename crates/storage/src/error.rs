@@ -188,7 +188,7 @@ pub enum StorageError {
     },
     /// An older log has taken the place of a running node's, and the node has kept its own under other names.
     #[error(
-        "an older log was put here while this node ran. The node kept its own as {0}.*, which may be the last copy of acknowledged \
+        "an older log was put here while this node ran. If it had room, it kept its own as {0}.*. That may be the last copy of acknowledged \
          changes. To use it, see \"An older log has taken its place\" in docs/guide/recover.md. Only if the older log is the right one, \
          delete {0}", note.display()
     )]

@@ -59,8 +59,8 @@ pub use format::{
 };
 pub use found_files::sync_found_files;
 pub use log::{
-    Appended, BYTES_PER_SYNC_MAX, COMPANION_SUFFIXES, EPOCH_CHECKPOINT, LogConfig, LogReader,
-    LogWriter, ReadAhead, SAVED_SUFFIX,
+    Appended, BYTES_PER_SYNC_MAX, COMPANION_SUFFIXES, DISPLACED, EPOCH_CHECKPOINT, LogConfig,
+    LogReader, LogWriter, ReadAhead, SAVED_SUFFIX,
 };
 pub use mem_disk::MemDisk;
 pub use meta_properties::{META_PROPERTIES, MetaProperties};

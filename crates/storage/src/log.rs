@@ -11,6 +11,7 @@ mod read_ahead;
 mod removed_files;
 mod truncated;
 
+pub use displaced::DISPLACED;
 pub use read_ahead::ReadAhead;
 pub use removed_files::SAVED_SUFFIX;
 pub(crate) use removed_files::check_nothing_saved;

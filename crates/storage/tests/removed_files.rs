@@ -491,6 +491,18 @@ fn saved_file_is_found_before_it_prevents_a_start() {
 }
 
 #[test]
+fn failed_copy_of_a_displaced_log_still_prevents_a_start() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let node = with_three_batches(temp.path());
+    // The process has no room for the copy, or a folder is in its way.
+    let first = format!("quorate.displaced.3.{}.tmp", segment_file_name(0));
+    fs::create_dir(temp.path().join(first)).unwrap();
+    node.log.keep_displaced().unwrap_err();
+    drop(node);
+    assert!(matches!(try_open(temp.path()), Err(StorageError::DisplacedLog { .. })));
+}
+
+#[test]
 fn snapshot_that_is_deleted_before_the_first_check_is_written_again() {
     let temp = tempfile::tempdir().expect("a directory");
     let (mut node, id) = (with_three_batches(temp.path()), OffsetAndEpoch { offset: 2, epoch: 1 });

@@ -8,6 +8,7 @@ use crate::telemetry::Telemetry;
 use quorate_node::MemoryCopy;
 use quorate_storage::{LogWriter, StorageError};
 use std::io::ErrorKind;
+use std::path::PathBuf;
 use std::time::Duration;
 
 /// The pause before the next attempt. A stop signal waits for it too.
@@ -23,33 +24,35 @@ enum Failed {
 
 /// Writes the files again, and logs the result.
 pub(super) fn rescue(log: &mut LogWriter, copy: Option<&MemoryCopy>, telemetry: &Telemetry) {
-    let mut is_kept = false;
+    // Whether the last attempt to keep a displaced log has succeeded; `None` before the first.
+    let mut was_kept = None;
     repeat(telemetry, || {
         let result = attempt(log, copy);
-        if !is_kept && let Err(Failed::ForNow(StorageError::OtherLogInPlace { .. })) = result {
-            is_kept = keep_displaced(log, telemetry);
+        match &result {
+            Err(Failed::ForNow(StorageError::OtherLogInPlace { .. })) => {
+                let kept = log.keep_displaced();
+                if was_kept.replace(kept.is_ok()) != Some(kept.is_ok()) {
+                    report_displaced(kept);
+                }
+            }
+            Ok(_) if was_kept.is_some() => log.end_displacement().map_err(Failed::ForNow)?,
+            _ => {}
         }
         result
     });
 }
 
-/// Whether the copy has succeeded.
-fn keep_displaced(log: &LogWriter, telemetry: &Telemetry) -> bool {
-    match log.keep_displaced() {
-        Ok(names) => {
-            let names = names.display();
-            tracing::warn!(
-                "another log has taken the place of this one, so this process has copied its own to {names}"
-            );
-            true
-        }
-        Err(error) => {
-            // Until then it tries again, and the operator has the advice for the other log.
-            if telemetry.is_stopping() {
-                tracing::error!("this process cannot keep a copy of its log: {error}");
-            }
-            false
-        }
+fn report_displaced(kept: Result<PathBuf, StorageError>) {
+    match kept {
+        Ok(names) => tracing::warn!(
+            "another log has taken the place of this one, so this process has copied its own to {}",
+            names.display()
+        ),
+        Err(error) => tracing::error!(
+            "another log has taken the place of this one, and this process cannot copy its own: {error}. {}. If you stop it before \
+             that, its records are lost",
+            advice(&error)
+        ),
     }
 }
 

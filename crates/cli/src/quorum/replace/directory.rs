@@ -6,8 +6,8 @@ use quorate_config::StorageConfig;
 use quorate_inspect::{InspectOptions, Inspection, inspect};
 use quorate_server::driver::clock::wall_ms;
 use quorate_storage::{
-    BOOTSTRAP_CHECKPOINT, COMMITTED, COPY_MANIFEST, Disk, FileDisk, LOCK, META_PROPERTIES,
-    METADATA_DIR, MetaProperties, StorageError, VOTE, lock_holder,
+    BOOTSTRAP_CHECKPOINT, COMMITTED, COPY_MANIFEST, DISPLACED, Disk, FileDisk, LOCK,
+    META_PROPERTIES, METADATA_DIR, MetaProperties, StorageError, VOTE, lock_holder,
 };
 use std::fs;
 use std::io;
@@ -17,7 +17,8 @@ use std::path::{Path, PathBuf};
 
 /// The files that tie a directory to this voter. The metadata log is moved last, so that no controller starts on a
 /// directory whose move was interrupted.
-const IDENTITY: [&str; 5] = [META_PROPERTIES, VOTE, COMMITTED, BOOTSTRAP_CHECKPOINT, METADATA_DIR];
+const IDENTITY: [&str; 6] =
+    [META_PROPERTIES, VOTE, COMMITTED, BOOTSTRAP_CHECKPOINT, DISPLACED, METADATA_DIR];
 
 /// A controller's directories as they are now.
 pub struct Directories {
