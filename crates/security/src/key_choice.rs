@@ -1,6 +1,4 @@
 //! Which key of a store to use, and which authorities to send with it. During a renewal, a JKS or PKCS#12 store has several of both.
-//!
-//! The choice is made again at each start. So a key that only becomes valid must not replace one that works, unless it is its renewal.
 
 use crate::expiry::{expires_seconds, has_trusted_path};
 use rustls::pki_types::CertificateDer;
@@ -28,7 +26,7 @@ impl Side {
     }
 
     /// Prefers a key that allows this use, then one whose chain is valid now, as Java's PKIX manager does, and then one that the own
-    /// trust store accepts. Of these, it takes the latest renewal of the oldest: peers might refuse another subject or issuer.
+    /// trust store accepts. Of these, it takes the latest renewal of the first: peers might refuse another subject or issuer.
     pub(crate) fn choose<K>(
         self,
         mut keys: Vec<(K, Chain)>,
@@ -46,8 +44,11 @@ impl Side {
             let renewals = leaves
                 .iter()
                 .filter(|(_, it)| it.subject() == leaf.subject() && it.issuer() == leaf.issuer());
-            let began = renewals.map(|(index, it)| (it.validity().not_before, *index)).min();
-            (flaws, began, Reverse((ends, leaf.validity().not_after)))
+            (
+                flaws,
+                renewals.map(|(index, _)| *index).min(),
+                Reverse((ends, leaf.validity().not_after)),
+            )
         });
         // If no certificate can be parsed, the TLS library says what is wrong with the first.
         let best = best.map_or(0, |(index, _)| *index);
@@ -142,13 +143,18 @@ mod tests {
     }
 
     #[test]
-    fn key_that_has_become_valid_replaces_no_working_one() {
-        let [root, other_root, node, renamed] = ["root", "other", "node", "next"].map(Holder::new);
-        let trusted = [root.signed(&root, OLD)];
-        let key = |holder: &Holder, by, years| vec![holder.signed(by, years)];
-        assert_first_wins(vec![key(&node, &root, OLD), key(&renamed, &root, NEW)], &trusted);
-        assert_first_wins(vec![key(&node, &root, NEW), key(&node, &other_root, OLD)], &trusted);
-        let renewed = [(&node, NEW), (&node, EXPIRED), (&renamed, OLD)];
-        assert_first_wins(renewed.map(|(it, years)| key(it, &root, years)).into(), &trusted);
+    fn untrusted_key_replaces_no_working_one() {
+        let [root, other_root, node] = ["root", "other", "node"].map(Holder::new);
+        let chains =
+            [(&root, OLD), (&other_root, NEW)].map(|(by, years)| vec![node.signed(by, years)]);
+        assert_first_wins(chains.into(), &[root.signed(&root, OLD)]);
+    }
+
+    #[test]
+    fn age_does_not_choose_between_subjects() {
+        let [root, node, former] = ["root", "node", "former"].map(Holder::new);
+        let keys =
+            [(&node, NEW), (&former, OLD)].map(|(it, years)| (it, vec![it.signed(&root, years)]));
+        assert!(std::ptr::eq(Side::Server.choose(keys.into(), &[]).unwrap().0, &node));
     }
 }

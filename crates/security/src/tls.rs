@@ -19,7 +19,7 @@ use rustls::{
 use std::cell::RefCell;
 use std::sync::Arc;
 use thiserror::Error as ThisError;
-use x509_parser::prelude::{FromDer, X509Certificate, X509Version};
+use x509_parser::prelude::{FromDer, GeneralName, X509Certificate, X509Version};
 
 /// Why TLS cannot be used with these settings.
 #[derive(Debug, ThisError)]
@@ -289,11 +289,15 @@ fn is_trusted_itself(
         })
 }
 
-/// If a certificate has no alternative names, its common name is compared with a host name, but never with an address, as in Java.
+/// If a certificate has no alternative DNS names, its common name is compared with a host name, but never with an address, as in Java.
 fn has_common_name(leaf: &CertificateDer<'_>, name: &ServerName<'_>) -> bool {
     let Ok((_, certificate)) = X509Certificate::from_der(leaf) else { return false };
     let is_address = matches!(name, ServerName::IpAddress(_));
-    if is_address || !matches!(certificate.subject_alternative_name(), Ok(None)) {
+    let Ok(alternatives) = certificate.subject_alternative_name() else { return false };
+    let mut alternatives = alternatives.iter().flat_map(|it| &it.value.general_names);
+    if is_address
+        || alternatives.any(|it| matches!(it, GeneralName::DNSName(_) | GeneralName::Invalid(..)))
+    {
         return false;
     }
     let wanted = name.to_str().to_ascii_lowercase();
@@ -475,5 +479,16 @@ mod tests {
         };
         assert!(matches("*.example.org", "c1.example.org"));
         assert!(!matches("*.0.0.1", "127.0.0.1") && !matches("127.0.0.1", "127.0.0.1"));
+    }
+}
+
+#[cfg(test)]
+#[test]
+fn only_a_dns_name_replaces_the_common_name() {
+    for (alternative, counts) in [("127.0.0.1", true), ("other", false)] {
+        let mut params = rcgen::CertificateParams::new([alternative.to_owned()]).unwrap();
+        params.distinguished_name.push(rcgen::DnType::CommonName, "c1");
+        let certificate = params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap();
+        assert_eq!(has_common_name(certificate.der(), &"c1".try_into().unwrap()), counts);
     }
 }

@@ -36,12 +36,10 @@ impl SettingsFile {
     }
 }
 
-/// The other controllers call this node's listener `called`. From now on, its stores must keep working for them. So must
-/// those of the other `advertised` listeners with the same certificate.
+/// The other controllers call this node's listener `called`. From now on, its stores must keep working for them.
 pub(crate) fn expect_peers(
     config: &ServerConfig,
     called: &Listener,
-    advertised: &[Listener],
     security: &Security,
     http: &HttpTls,
 ) {
@@ -49,16 +47,21 @@ pub(crate) fn expect_peers(
     let keys = gate.tls.as_ref().map(|it| &it.settings().keys);
     // Health checks trust what the controllers trust only if both use the same certificate.
     let http = http.as_ref().filter(|it| Some(&it.settings().keys) == keys);
+    // A listener with a trust store of its own lists its clients there, and not the controllers.
+    let trust = gate.tls.as_ref().map(|it| &it.settings().trust);
+    let others = config.controller_listener_names.iter().map(|name| security.gate(name));
+    let others = others.filter(|it| !Arc::ptr_eq(it, &gate)).filter(|it| {
+        it.tls.as_ref().is_some_and(|it| {
+            (Some(&it.settings().keys), Some(&it.settings().trust)) == (keys, trust)
+        })
+    });
+    let others = Vec::from_iter(others);
     let listed = config.static_voters.iter().filter(|it| it.id == config.node_id);
     let hosts: BTreeSet<&String> = listed.map(|it| &it.host).chain([&called.host]).collect();
     for host in hosts {
         security.expect_peers_at(&called.name, host);
         http.iter().for_each(|tls| tls.expect_peers_at(host));
-    }
-    for other in advertised.iter().filter(|it| it.name != called.name) {
-        let gate = security.gate(&other.name);
-        let same_keys = gate.tls.iter().filter(|it| Some(&it.settings().keys) == keys);
-        same_keys.for_each(|tls| tls.expect_peers_at(&other.host));
+        others.iter().flat_map(|it| &it.tls).for_each(|tls| tls.expect_peers_at(host));
     }
 }
 

@@ -402,7 +402,7 @@ impl Server {
         let security = Arc::new(Security::load(&config.security, &credentials)?);
         let called = &node_config.raft.default_listener;
         if let Some(own) = advertised.iter().find(|it| it.name.eq_ignore_ascii_case(called)) {
-            renewals::expect_peers(config, own, advertised, &security, &http_tls);
+            renewals::expect_peers(config, own, &security, &http_tls);
         }
         renewals::expect_permissions(config, &security, image_seen.clone());
         let risks = Arc::new(Risks::of(config, security.outgoing.clone()));
