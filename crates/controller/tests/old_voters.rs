@@ -90,7 +90,7 @@ fn values_that_a_voter_would_lose_are_refused() {
 #[test]
 fn setting_of_4_4_is_refused_next_to_kafka_4_3() {
     let of = |level| errors_with("streams.task.offset.interval.ms", level, 77)[0];
-    assert_eq!([30, 33].map(of), ["UNSUPPORTED_VERSION", "NONE"]);
+    assert_eq!([31, 33].map(of), ["UNSUPPORTED_VERSION", "NONE"]);
     assert_eq!(errors(30, 77)[0], "NONE");
 }
 

@@ -12,7 +12,7 @@ use quorate_protocol::ErrorCode;
 pub(super) struct Addition {
     what: &'static str,
     release: &'static str,
-    /// The first metadata.version of that release.
+    /// The first metadata.version that only that release and later ones register.
     level: i16,
     is_in: fn(&Image) -> bool,
 }
@@ -32,7 +32,8 @@ pub(super) const TWO_PHASE_COMMIT: Addition = Addition {
 pub(super) const SETTINGS_OF_4_4: Addition = Addition {
     what: "the settings of topics and groups that 4.4 has added",
     release: "4.4",
-    level: 31,
+    // With unstable versions, Kafka 4.3 knows 31.
+    level: 32,
     is_in: |image| {
         let resources =
             image.configs.iter().filter(|(it, _)| it.kind != ConfigResourceKind::Broker);
