@@ -283,6 +283,19 @@ mod tests {
 
     const TOPIC: Uuid = Uuid::from_u128(200);
 
+    #[test]
+    fn damaged_snapshot_does_not_replace_the_whole_one() {
+        let snapshot = |(offset, is_whole): (i64, bool)| crate::SnapshotState {
+            id: quorate_base::OffsetAndEpoch { offset, epoch: 1 },
+            path: offset.to_string().into(),
+            is_whole,
+            ..Default::default()
+        };
+        let snapshots = [(1, true), (2, true), (3, false)].map(snapshot).into();
+        let files = newest_files(&LogState { snapshots, ..Default::default() });
+        assert_eq!(files, ["2", "3"].map(PathBuf::from));
+    }
+
     fn with(replicas: &[i32], leader_epoch: i32) -> Image {
         let (mut image, topic_id) = (Image::empty(), TOPIC);
         image

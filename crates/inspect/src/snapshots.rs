@@ -10,7 +10,7 @@ use quorate_protocol::control::{ControlRecord, Voter, control_records};
 use std::path::{Path, PathBuf};
 
 /// The content of a snapshot file.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct SnapshotState {
     /// The id in the file name. `0-0` for `bootstrap.checkpoint`.
     pub id: OffsetAndEpoch,

@@ -123,19 +123,3 @@ fn batches_behind_a_gap_that_nobody_fills_are_kept() {
     assert_eq!(from, all[6].base_offset());
     assert_eq!(files, [broker.dir.join(format!("{:020}.log", 0))]);
 }
-
-#[test]
-fn damaged_snapshot_does_not_replace_the_segments_before_it() {
-    let (broker, own) =
-        (Golden::new("4.3.0/controller-1"), with_batches(&real_batches()[..6], None));
-    let kept = || match compare(&broker, &own) {
-        BrokersCopy::Changes { files, .. } => files,
-        other => panic!("{other:?}"),
-    };
-    let is_snapshot =
-        |it: &&std::path::PathBuf| it.extension().is_some_and(|it| it == "checkpoint");
-    let newest = kept().iter().find(is_snapshot).unwrap().clone();
-    fs::remove_file(&newest).and_then(|()| fs::write(&newest, "cut")).unwrap();
-    let files = kept();
-    assert!(files.contains(&newest) && files.iter().filter(is_snapshot).count() == 2, "{files:?}");
-}

@@ -321,16 +321,18 @@ fn why_not_counted(observed: &ObservedQuorum, id: NodeId) -> String {
     if let Some((address, why)) = observed.unreachable_reason(id) {
         return format!("node {id} does not answer at {address} ({why})");
     }
-    if let Some(why) = observed.missing_vote(id) {
-        return why;
-    }
     let replica = &observed.voters[&id];
     let lag = observed.lag(replica);
-    match replica.since_caught_up {
+    let behind = match replica.since_caught_up {
         None => format!("node {id} has never caught up with this leader, {lag} records behind"),
         Some(ago) => {
             format!("node {id} last caught up {} ms ago, {lag} records behind", ago.as_millis())
         }
+    };
+    match observed.missing_vote(id) {
+        Some(why) if observed.is_caught_up(replica) => why,
+        Some(why) => format!("{behind}; {why}"),
+        None => behind,
     }
 }
 

@@ -171,7 +171,7 @@ fn addresses_of_one_ipv6_network_are_one_client() {
     let [voter, voter_2] = ["2001:db8::1", "2001:db8::2"].map(address);
     let voters = [(NodeId(1), [voter].into()), (NodeId(2), [voter_2].into())].into();
     let members = Members::fixed(voters);
-    let holder = |text| members.holder(address(text), None);
+    let holder = |text| members.holder(address(text), None).address;
     assert_eq!(holder("2001:db8::7"), holder("2001:db8::ffff:1:2:3"));
     assert_ne!(holder("2001:db8::7"), holder("2001:db8:0:1::7"));
     assert_ne!(holder("2001:db8::1"), holder("2001:db8::2"), "voters may share a network");
