@@ -26,6 +26,10 @@ fn with_old_copy() -> (Node, Server, PathBuf) {
     assert!(response.expect("a response").error_codes().iter().all(|code| *code == 0));
     let segment = node.dir().join("__cluster_metadata-0").join(segment_file_name(0));
     wait_for("the first segment is deleted", || (!segment.exists()).then_some(()));
+    // With the usual settings, it writes no snapshot while the test moves its files.
+    drop(server);
+    let server = node.start();
+    server.await_active();
     (node, server, old)
 }
 

@@ -337,6 +337,8 @@ impl LogWriter {
                     > self.config.segment_bytes.min(self.segment_bytes_for_disk)
                     || age_ms > self.config.segment_ms && shared.segments.len() < MANY_SEGMENTS
                     || end - active.base_offset > MAX_OFFSETS_PER_SEGMENT)
+                // Another log may be in this place now. A new segment there would hide that from the next check.
+                && active.file.has_name(&active.path)
         };
         if due {
             // A later sync covers only the new segment, so the old one is synced here.

@@ -491,6 +491,18 @@ fn saved_file_is_found_before_it_prevents_a_start() {
 }
 
 #[test]
+fn no_segment_begins_in_another_log() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let (mut node, dir) = (with_three_batches(temp.path()), temp.path().join(METADATA_DIR));
+    fs::remove_dir_all(&dir).and_then(|()| fs::create_dir(&dir)).expect("replaced");
+    fs::write(segment(temp.path(), 90), "another log").expect("written");
+    let batch = encode_data_batch(3, 1, 1000, &[bytes::Bytes::from_static(b"x")]);
+    node.log.append(&batch, 0).expect("its last segment is still open");
+    node.log.check_in_place().expect_err("it has lost its place");
+    assert_eq!(quorate_storage::segments_in(&FileDisk, &dir).expect("readable"), [90]);
+}
+
+#[test]
 fn failed_copy_of_a_displaced_log_still_prevents_a_start() {
     let temp = tempfile::tempdir().expect("a directory");
     let node = with_three_batches(temp.path());
