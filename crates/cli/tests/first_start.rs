@@ -87,3 +87,16 @@ fn each_controller_names_a_metadata_version_that_is_too_old() {
         });
     }
 }
+
+#[test]
+fn server_starts_in_a_terminal() {
+    use crate::support::{Process, binary};
+    use std::io::{BufRead, BufReader};
+    let node = Node::standalone(1);
+    let terminal = std::fs::File::options().read(true).write(true).open("/dev/ptmx").unwrap();
+    let mut command = binary();
+    command.args(node.server_args()).stdout(std::process::Stdio::piped()).stderr(terminal);
+    let (mut server, mut line) = (Process(command.spawn().unwrap()), String::new());
+    BufReader::new(server.0.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
+    assert!(line.starts_with("quorate ready"), "{line:?}");
+}
