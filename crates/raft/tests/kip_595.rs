@@ -325,11 +325,10 @@ fn follower_truncates_uncommitted_records_only() {
     assert_eq!(actions[0], Action::HighWatermark { offset: 8 });
     let (rpc, _) = sent_fetch(&actions).expect("the next fetch");
     let actions = replica.respond_to_fetch(rpc, diverging(2, 7));
-    let [Action::Log { message, .. }] = actions.as_slice() else { panic!("{actions:?}") };
+    let message = warnings(&actions);
     assert!(message.contains("leader has lost data"), "offset 7 is committed: {message}");
-    assert_eq!(replica.raft.log_end(), at(9, 4));
-    let again = replica.timeout();
-    assert!(sent_fetch(&again).is_some(), "it asks again after a pause");
+    assert!(!actions.iter().any(|it| matches!(it, Action::TruncateLog { .. })), "{actions:?}");
+    assert_eq!((replica.raft.log_end(), replica.raft.leader()), (at(9, 4), None));
 }
 
 #[test]

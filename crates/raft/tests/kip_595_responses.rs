@@ -98,7 +98,7 @@ fn leader_with_invalid_responses_is_given_up() {
         },
         ..fetched()
     };
-    for senseless in [snapshot_without_epoch, lost_data] {
+    for (senseless, is_loss) in [(snapshot_without_epoch, false), (lost_data, true)] {
         let mut replica = replica(epoch(4));
         let (rpc, _) = replica.follow(2, 5);
         let committed = fetch_response::PartitionData { high_watermark: 9, ..fetched() };
@@ -112,8 +112,15 @@ fn leader_with_invalid_responses_is_given_up() {
             }
             next = sent_fetch(&replica.timeout());
         }
-        assert!(requested > 3, "asked {requested} times");
-        assert_eq!((replica.raft.role(), replica.ms - start), (Role::Prospective, 2000));
+        if is_loss {
+            // It would take that leader's next snapshot.
+            assert_eq!((requested, replica.raft.leader()), (1, None));
+            replica.until(Role::Prospective);
+            assert!(replica.ms - start <= 3000, "it waits {} ms", replica.ms - start);
+        } else {
+            assert!(requested > 3, "asked {requested} times");
+            assert_eq!((replica.raft.role(), replica.ms - start), (Role::Prospective, 2000));
+        }
         assert_eq!(replica.raft.log_end(), at(10, 4));
     }
 }
