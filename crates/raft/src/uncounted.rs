@@ -7,7 +7,7 @@ use crate::raft::{Cx, Raft};
 use crate::role::RoleState;
 use crate::uncalled::Calls;
 use bytes::Bytes;
-use quorate_base::NodeId;
+use quorate_base::{NodeId, Time};
 use quorate_protocol::UnknownTags;
 use quorate_protocol::own_tags::LACKS_PASS;
 
@@ -38,13 +38,18 @@ impl Raft {
         }
     }
 
+    /// Since when this voter knows that its leader wants a pass, if it has none.
+    pub(crate) fn lacks_pass_since(&self) -> Option<Time> {
+        let RoleState::Follower(state) = &self.role else { return None };
+        let has_pass = self.passes.has_pass_of(state.leader, self.epoch);
+        state.needs_pass_since.filter(|_| self.is_voter() && !has_pass)
+    }
+
     /// Why the leader does not count this follower, and what to do.
     pub(crate) fn why_uncounted(&self) -> Option<String> {
         let RoleState::Follower(state) = &self.role else { return None };
         let leader = state.leader;
-        let is_waiting = state.needs_pass_since.is_some()
-            && self.is_voter()
-            && !self.passes.has_pass_of(leader, self.epoch);
+        let is_waiting = self.lacks_pass_since().is_some();
         self.why_no_address(leader).or_else(|| {
             is_waiting.then(|| {
                 format!(

@@ -18,6 +18,9 @@ pub struct QuorumView {
     pub missing_vote: Option<MissingVote>,
     /// Why the leader does not count this follower, and what to do.
     pub uncounted: Option<String>,
+    /// When the leader first asked this follower for a pass that it has not received. Meanwhile, the fetches that the leader
+    /// counts for its id are those of another process.
+    pub lacks_pass_since: Option<Time>,
     /// The current epoch.
     pub epoch: Epoch,
     /// The replica that got this replica's vote in the epoch.
@@ -125,6 +128,7 @@ impl Raft {
                 .why_uncounted()
                 .or_else(|| self.why_anonymous())
                 .or_else(|| self.why_address_is_missing()),
+            lacks_pass_since: self.lacks_pass_since(),
             epoch: self.epoch,
             voted: self.voted,
             leader: self.leader().map(|(leader, _)| leader),

@@ -39,6 +39,7 @@ pub fn view(role: Role, name: &'static str, at: Now) -> CoreView {
                 is_voter: true,
                 missing_vote: None,
                 uncounted: None,
+                lacks_pass_since: None,
                 epoch,
                 voted: None,
                 leader: Some(NodeId(1)),

@@ -189,12 +189,18 @@ fn health_and_status_follow_the_view() {
 #[test]
 fn voter_that_its_leader_does_not_count_reports_no_vote() {
     let http = TestHttp::start(HttpLimits::default(), &[]);
-    for uncounted in [None, Some("the leader does not count this voter".to_owned())] {
+    let no_vote = |lacks_pass_since, patience| {
         let mut view = view(Role::Follower, "follower", http.board.now());
-        view.node.quorum.uncounted = uncounted.clone();
+        let quorum = &mut view.node.quorum;
+        quorum.uncounted = Some("the leader does not count this voter".to_owned());
+        (quorum.lacks_pass_since, quorum.fetch_timeout) = (lacks_pass_since, patience);
         http.show(view);
-        assert_eq!(http.board.report().no_vote, uncounted);
-    }
+        http.board.report().no_vote
+    };
+    let since = Some(quorate_base::Time::ZERO);
+    assert!(no_vote(since, Duration::ZERO).is_some());
+    assert_eq!(no_vote(since, Duration::from_secs(3600)), None, "its pass may be on the way");
+    assert_eq!(no_vote(None, Duration::ZERO), None, "a new disk waits only for the other voters");
 }
 
 #[test]

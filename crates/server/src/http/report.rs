@@ -35,7 +35,12 @@ impl HttpState {
                 .flat_map(|it| &it.node.quorum.missing_vote)
                 .map(missing_vote)
                 // The leader may still count the fetches of the process that had this address before.
-                .chain(view.iter().filter_map(|it| it.node.quorum.uncounted.clone()))
+                .chain(view.iter().filter_map(|it| {
+                    // After each election, the pass needs a moment.
+                    let quorum = &it.node.quorum;
+                    let lasts = |since| now.time.since(since) > quorum.fetch_timeout;
+                    quorum.uncounted.clone().filter(|_| quorum.lacks_pass_since.is_some_and(lasts))
+                }))
                 .next(),
             has_empty_log: view.as_ref().is_some_and(|it| it.node.status.log_end == 0),
             wall_ms: now.wall_ms,
