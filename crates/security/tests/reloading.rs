@@ -20,6 +20,17 @@ fn authority() -> Authority {
     CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap()
 }
 
+/// Asks for the configuration as new connections do, until the condition holds. Nothing else makes it check its files.
+#[track_caller]
+fn connect_until<C>(config: &ReloadingTlsConfig<C>, what: &str, holds: impl Fn() -> bool) {
+    let deadline = Instant::now() + 20 * RELOAD_INTERVAL;
+    while !holds() {
+        assert!(Instant::now() < deadline, "timed out while waiting until {what}");
+        std::thread::sleep(RELOAD_INTERVAL / 100);
+        config.current();
+    }
+}
+
 /// All key stores have the same size and modification time, as in an image.
 fn write_keys(path: &Path, authority: &Authority, change: fn(&mut CertificateParams)) {
     let (key, mut params) =
@@ -118,12 +129,7 @@ fn renewal_in_the_same_store_is_used_at_once() {
 fn expired_certificate_gives_way_to_another_in_the_same_store() {
     let home = tempfile::tempdir().unwrap();
     let config = load_several(home.path(), [("old", 4), ("new", 90_000)]);
-    let deadline = Instant::now() + 20 * RELOAD_INTERVAL;
-    while config.subject().as_deref() != Some("CN=new") {
-        assert!(Instant::now() < deadline, "it still uses {:?}", config.subject());
-        std::thread::sleep(RELOAD_INTERVAL / 100);
-        config.current();
-    }
+    connect_until(&config, "it uses the new key", || config.subject().as_deref() == Some("CN=new"));
 }
 
 #[test]
@@ -137,18 +143,10 @@ fn store_is_read_again_after_a_panic() {
     };
     let read = |it: &TlsSettings| Ok(tls::server(it).expect("a library panics"));
     let config = ReloadingTlsConfig::load(TlsSettings::read(&get, &mut Vec::new()), read).unwrap();
-    let await_refusal = |is_refused| {
-        let deadline = Instant::now() + 20 * RELOAD_INTERVAL;
-        while config.is_refused() != is_refused {
-            assert!(Instant::now() < deadline, "the store was not read");
-            std::thread::sleep(RELOAD_INTERVAL / 100);
-            config.current();
-        }
-    };
     std::fs::write(&keys, "damaged").unwrap();
-    await_refusal(true);
+    connect_until(&config, "it refuses the store", || config.is_refused());
     write_keys(&keys, &own, |_| {});
-    await_refusal(false);
+    connect_until(&config, "it reads the store again", || !config.is_refused());
 }
 
 #[test]
@@ -171,12 +169,7 @@ fn renewals_are_checked_after_an_early_start() {
     };
     let config = ReloadingTlsConfig::load(settings(&keys), tls::server).unwrap();
     config.expect_peers_at("c1");
-    let deadline = Instant::now() + 20 * RELOAD_INTERVAL;
-    while config.would_accept(&settings(&bad)) {
-        assert!(Instant::now() < deadline, "it would still take any certificate");
-        std::thread::sleep(RELOAD_INTERVAL / 20);
-        config.current();
-    }
+    connect_until(&config, "it checks renewals", || !config.would_accept(&settings(&bad)));
 }
 
 #[test]
@@ -186,12 +179,7 @@ fn connections_leave_the_files_to_the_thread_that_reloads() {
         [(); 2].map(|()| load_several(home.path(), [("a", 9_000), ("b", 9_000)]));
     watched.reload();
     std::fs::write(home.path().join("keys.p12"), "damaged").unwrap();
-    let deadline = Instant::now() + 20 * RELOAD_INTERVAL;
-    while !other.is_refused() {
-        assert!(Instant::now() < deadline, "the store was not read");
-        std::thread::sleep(RELOAD_INTERVAL / 100);
-        other.current();
-    }
+    connect_until(&other, "it refuses the store", || other.is_refused());
     watched.current();
     assert!(!watched.is_refused(), "a connection has waited for the disk");
     watched.reload();
