@@ -3,6 +3,7 @@
 //! This needs a build of its own, and many failing tests wait for a deadline. So CI only checks that the mutants fit the sources.
 mod list;
 mod switches;
+mod turns;
 
 use crate::maven;
 use crate::steps::{output, target_directory};
@@ -11,10 +12,13 @@ use list::{LISTS, Mutant};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Instant;
+use std::time::{Duration, Instant};
+use turns::{Turn, Turns};
 
-/// More than there are cores, because most of the time goes to tests that wait.
-const AT_ONCE: usize = 4;
+/// How many tests work at once. More than there are cores, because they also wait for disks and timers.
+const WORKING_MAX: usize = 3;
+/// How many run at once. One fault in ten makes its test wait for a deadline of two minutes.
+const RUNNING_MAX: usize = 16;
 /// A test that runs for longer has failed. Some faults are endless waits.
 const TEST_SECONDS_MAX: u64 = 240;
 
@@ -30,9 +34,10 @@ pub fn mutants(filters: &[&str]) -> Result<(), String> {
         return Err(format!("no fault in {LISTS} matches {filters:?}"));
     }
     let (build, count) = (Build::with(&all)?, chosen.len());
-    let missed = test_programs::in_parallel(chosen, AT_ONCE, |mutant| {
-        let start = Instant::now();
-        let result = build.find(mutant);
+    let turns = Turns::new(WORKING_MAX);
+    let missed = test_programs::in_parallel(chosen, RUNNING_MAX, |mutant| {
+        let (turn, start) = (turns.take(), Instant::now());
+        let result = build.find(mutant, turn);
         let (fault, seconds) = (&mutant.fault, start.elapsed().as_secs());
         match &result {
             Ok(failure) => println!("{fault}: found, {seconds} s: {failure}"),
@@ -77,14 +82,16 @@ impl Build {
     }
 
     /// How the test fails with the mutant. The error says what the test does instead.
-    fn find(&self, mutant: &Mutant) -> Result<String, String> {
+    fn find(&self, mutant: &Mutant, turn: Turn) -> Result<String, String> {
         let (program, name) = self.locate(&mutant.test)?;
-        let failure =
-            self.failure(program, &name, &mutant.fault)?.ok_or("passes with the fault")?;
-        match self.failure(program, &name, "")? {
-            Some(failure) => Err(format!("also fails without the fault: {failure}")),
-            None => Ok(failure),
+        let start = Instant::now();
+        if let Some(failure) = self.failure(program, &name, "")? {
+            return Err(format!("fails without the fault: {failure}"));
         }
+        // A test that takes much longer with the fault is waiting for its deadline.
+        let working = 2 * start.elapsed() + Duration::from_secs(3);
+        let failure = turn.keep_at_most(working, || self.failure(program, &name, &mutant.fault))?;
+        failure.ok_or_else(|| "passes with the fault".to_owned())
     }
 
     /// The program and the full name of a test.
