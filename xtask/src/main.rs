@@ -19,6 +19,7 @@ mod real_kafka;
 mod schema;
 mod schema_json;
 mod sim;
+mod slow_syncs;
 mod steps;
 mod suites;
 mod test_programs;
@@ -56,6 +57,8 @@ usage: cargo xtask TASK
                           the deterministic simulator, two seeds at a time; prints what reproduces
                           the first that fails
   mutants [FAULT]...      puts fixed faults back into a copy of the sources; a test must find each
+  slow-syncs MS [FILE]... the unit tests, or those of files such as cli::recover, while each sync of a
+                          file takes MS milliseconds longer
   differential corpus | [--kafka RELEASE] [--seed N] [--seeds K] [--ops M] [--only I,J] [--keep-going] [--words]
                           random administration of Kafka's controller and of ours, every answer and
                           record compared; prints the shortest series that shows a difference
@@ -106,6 +109,7 @@ fn main() -> ExitCode {
         ["fetch-kafka"] => real_kafka::fetch_kafka(&maven::INTEROP_VERSIONS),
         ["sim", rest @ ..] => sim::sim(rest),
         ["mutants", filters @ ..] => mutants::mutants(filters),
+        ["slow-syncs", delay_ms, filters @ ..] => slow_syncs::slow_syncs(delay_ms, filters),
         ["differential", rest @ ..] => differential::differential(rest),
         ["fuzz", rest @ ..] => fuzz::fuzz(rest),
         ["suites", rest @ ..] => suites::suites(rest),

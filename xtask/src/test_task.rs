@@ -329,7 +329,7 @@ fn without_kafka(step: &str, is_chosen: fn(&str) -> bool) -> Result<(), String> 
 }
 
 /// A job for each chosen file of tests. The tests with Kafka or Kubernetes, and those of the simulator, are other steps.
-fn unit_jobs(is_chosen: fn(&str) -> bool) -> Result<Vec<Job>, String> {
+pub fn unit_jobs(is_chosen: impl Fn(&str) -> bool) -> Result<Vec<Job>, String> {
     let is_unit = |it: &TestProgram| {
         !interop::needs_kafka(it) && !it.is_in("kube-tests") && it.name != sim::OLD_SEEDS
     };
