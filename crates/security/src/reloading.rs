@@ -3,9 +3,9 @@
 use crate::settings::TlsSettings;
 use crate::subjects::{SubjectCheck, Subjects};
 use crate::tls::{Loaded, TlsError, check_for_peers};
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -71,8 +71,10 @@ impl Peer {
     }
 }
 
-/// Inode, size and time of the last change of each file. Images and archives give all files the same modification time.
-type Stamps = Vec<Option<(u64, u64, i64, i64)>>;
+/// Inode, size and time of the last change of a file. Images and archives give all files the same modification time.
+type Stamp = (u64, u64, i64, i64);
+/// `None` for a file that cannot be read.
+type Stamps = Vec<Option<Stamp>>;
 
 impl<C> ReloadingTlsConfig<C> {
     /// Reads the stores.
@@ -267,10 +269,22 @@ fn has_expired(ends_seconds: Option<i64>) -> bool {
 fn stamps(settings: &TlsSettings) -> Stamps {
     let files = [&settings.keys, &settings.trust];
     let files = files.into_iter().filter_map(|store| store.as_ref()?.path().map(PathBuf::from));
-    files
-        .map(|path| {
-            let metadata = crate::files::metadata(&path).ok()?;
-            Some((metadata.ino(), metadata.len(), metadata.ctime(), metadata.ctime_nsec()))
-        })
-        .collect()
+    files.map(|path| stamp(&path)).collect()
+}
+
+fn stamp(path: &Path) -> Option<Stamp> {
+    let metadata = crate::files::metadata(path).ok()?;
+    // A bad sector does not change the stamp, but would prevent the next start. A pipe can be read only once.
+    if !metadata.file_type().is_fifo() {
+        crate::files::read(path).ok()?;
+    }
+    Some((metadata.ino(), metadata.len(), metadata.ctime(), metadata.ctime_nsec()))
+}
+
+#[cfg(test)]
+#[test]
+fn store_that_cannot_be_read_has_no_stamp() {
+    let path = std::env::temp_dir();
+    assert!(crate::files::metadata(&path).is_ok());
+    assert_eq!(stamp(&path), None);
 }

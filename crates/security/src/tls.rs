@@ -4,7 +4,7 @@
 use crate::chains::{check_size, searched};
 use crate::settings::{ClientAuth, TlsSettings};
 use crate::stores::{KeyMaterial, Side, StoreError, load_keys, load_trust};
-use crate::{dn, shorten};
+use crate::{dn, expiry, shorten};
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, ring};
@@ -82,15 +82,16 @@ pub struct Loaded<C> {
 /// The configuration for a listener. Reads the stores.
 pub fn server(settings: &TlsSettings) -> Result<Loaded<ServerConfig>, TlsError> {
     let provider = provider(settings)?;
-    let keys = own_keys(settings, Side::Server)?.ok_or(TlsError::NoKeys)?;
+    let trusted = trusted(settings);
+    let usable = trusted.as_deref().unwrap_or_default();
+    let keys = keys_for(settings, Side::Server, usable)?.ok_or(TlsError::NoKeys)?;
     let builder = ServerConfig::builder_with_provider(provider.clone())
         .with_protocol_versions(&versions(settings))?;
-    let not_after_seconds = expires_seconds(&keys.chain, settings);
+    let not_after_seconds = expiry::expires_seconds(&keys.chain, usable);
     let builder = if settings.client_auth == ClientAuth::None {
         builder.with_no_client_auth()
     } else {
-        let trusted = load_trust(settings.trust.as_ref().ok_or(TlsError::NoTrust)?)?;
-        let trust = Trust::new(trusted, |roots| {
+        let trust = Trust::new(trusted?, |roots| {
             let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider.clone());
             match settings.client_auth {
                 ClientAuth::Requested => verifier.allow_unauthenticated().build(),
@@ -109,8 +110,8 @@ pub fn server(settings: &TlsSettings) -> Result<Loaded<ServerConfig>, TlsError> 
 /// The configuration for outgoing connections. Reads the stores. If there is an own certificate, it is sent.
 pub fn client(settings: &TlsSettings) -> Result<Loaded<ClientConfig>, TlsError> {
     let provider = provider(settings)?;
-    let trusted = load_trust(settings.trust.as_ref().ok_or(TlsError::NoTrust)?)?;
-    let trust = Trust::new(trusted, |roots| {
+    let trusted = trusted(settings)?;
+    let trust = Trust::new(trusted.clone(), |roots| {
         WebPkiServerVerifier::builder_with_provider(roots, provider.clone()).build()
     })?;
     let verifier = Servers { trust, verifies_names: settings.verifies_names };
@@ -118,10 +119,12 @@ pub fn client(settings: &TlsSettings) -> Result<Loaded<ClientConfig>, TlsError> 
         .with_protocol_versions(&versions(settings))?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier));
-    let (mut config, not_after_seconds, subject) = match own_keys(settings, Side::Client)? {
+    let (mut config, not_after_seconds, subject) = match keys_for(settings, Side::Client, &trusted)?
+    {
         None => (builder.with_no_client_auth(), None, None),
         Some(keys) => {
-            let (ends, subject) = (expires_seconds(&keys.chain, settings), subject(&keys.chain));
+            let (ends, subject) =
+                (expiry::expires_seconds(&keys.chain, &trusted), subject(&keys.chain));
             (builder.with_client_auth_cert(keys.chain, keys.key)?, ends, subject)
         }
     };
@@ -157,17 +160,25 @@ pub fn check_for_peers(settings: &TlsSettings, host: &str) -> Result<(), TlsErro
 
 /// When this chain of a key store expires, in seconds since the Unix epoch. Reads the trust store, if there is a usable one.
 pub fn expires_seconds(chain: &[CertificateDer<'static>], settings: &TlsSettings) -> Option<i64> {
-    crate::expiry::expires_seconds(chain, &usable_trust(settings))
+    expiry::expires_seconds(chain, &trusted(settings).unwrap_or_default())
 }
 
 /// The key and the chain that this side shows; `None` without a key store. Reads the stores.
 pub fn own_keys(settings: &TlsSettings, side: Side) -> Result<Option<KeyMaterial>, StoreError> {
-    let load = |it| load_keys(it, settings.key_password.as_ref(), side, &usable_trust(settings));
+    keys_for(settings, side, &trusted(settings).unwrap_or_default())
+}
+
+fn keys_for(
+    settings: &TlsSettings,
+    side: Side,
+    trusted: &[CertificateDer<'static>],
+) -> Result<Option<KeyMaterial>, StoreError> {
+    let load = |it| load_keys(it, settings.key_password.as_ref(), side, trusted);
     settings.keys.as_ref().map(load).transpose()
 }
 
-fn usable_trust(settings: &TlsSettings) -> Vec<CertificateDer<'static>> {
-    settings.trust.as_ref().and_then(|it| load_trust(it).ok()).unwrap_or_default()
+fn trusted(settings: &TlsSettings) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    Ok(load_trust(settings.trust.as_ref().ok_or(TlsError::NoTrust)?)?)
 }
 
 /// Java's TLS_AES_… is TLS13_AES_… in rustls.
