@@ -67,8 +67,8 @@ impl Connection {
         self.refuses(identity_request(cluster_id, node))
     }
 
-    /// Whether the server says that it is this node, but with another directory. Only Quorate can say that.
-    pub fn is_namesake(
+    /// The same, or that it has another directory. Only Quorate can say that.
+    pub fn is_other_replica(
         &mut self,
         cluster_id: &str,
         node: NodeId,
@@ -76,7 +76,18 @@ impl Connection {
     ) -> Result<bool, ClientError> {
         let mut request = identity_request(cluster_id, node);
         request.unknown_tags = wanted_directory(directory);
-        Ok(!self.is_other_node(cluster_id, node)? && self.refuses(request)?)
+        self.refuses(request)
+    }
+
+    /// Whether the server says that it is this node, but with another directory.
+    pub fn is_namesake(
+        &mut self,
+        cluster_id: &str,
+        node: NodeId,
+        directory: Uuid,
+    ) -> Result<bool, ClientError> {
+        Ok(!self.is_other_node(cluster_id, node)?
+            && self.is_other_replica(cluster_id, node, directory)?)
     }
 
     fn refuses(&mut self, request: ApiVersionsRequest) -> Result<bool, ClientError> {

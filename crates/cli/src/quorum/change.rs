@@ -254,10 +254,8 @@ pub fn check_address(quorum: &Quorum, cluster_id: &str, voter: &NewVoter) -> Res
     let address = host_port(&first.host, first.port);
     let is_other = questions::connect(&address, quorum.options())
         .and_then(|mut it| {
-            let text = |it: quorate_client::ClientError| it.to_string();
-            Ok(it.is_broker()
-                || it.is_other_node(cluster_id, id).map_err(text)?
-                || it.is_namesake(cluster_id, id, voter.directory_id).map_err(text)?)
+            let is_other = it.is_other_replica(cluster_id, id, voter.directory_id);
+            Ok(it.is_broker() || is_other.map_err(|it| it.to_string())?)
         })
         .map_err(|why| format!("node {id} cannot be reached at {address} ({why})"))?;
     if is_other {

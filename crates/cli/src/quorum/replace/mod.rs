@@ -304,30 +304,31 @@ fn check_voter(
     // The leader sees only the id of a static voter. That voter may be the process that runs on this directory.
     let may_be_voter = view.is_static() && local.holder.is_some();
     let own = local.meta.as_ref().and_then(|it| it.directory_id).filter(|_| may_be_voter);
-    if local.holder.is_none() || own.is_some() {
-        for address in addresses_of(id, config, described) {
-            let client = Options { connect_timeout: CONNECT_TIMEOUT, ..quorum.options().clone() };
-            let is_gone = match (Connection::connect(&address, client), own) {
-                (Ok(mut it), Some(own)) => {
-                    !it.is_namesake(&view.cluster_id, id, own).unwrap_or(false)
-                }
-                // Another machine may have got that address.
-                (Ok(mut it), None) => it.is_other_node(&view.cluster_id, id).unwrap_or(false),
-                (Err(why), _) => may_be_voter || matches!(why, ClientError::Connect { .. }),
-            };
-            if !is_gone {
-                return Err(refused(format!(
-                    "a process that does not use {} answers at {address}, the address of controller {id}: the \
-                     old directory may be alive. Stop that process, and run this again",
-                    local.metadata.display()
-                )));
-            }
-        }
+    let client = Options { connect_timeout: CONNECT_TIMEOUT, ..quorum.options().clone() };
+    let may_be_old_voter = |address: &String| match own {
+        Some(own) => Connection::connect(address, client.clone())
+            .is_ok_and(|mut it| it.is_namesake(&view.cluster_id, id, own).unwrap_or(false)),
+        None => local.holder.is_none() && may_run_at(address, id, view, client.clone()),
+    };
+    if let Some(address) = addresses_of(id, config, described).into_iter().find(may_be_old_voter) {
+        return Err(refused(format!(
+            "a process that does not use {} answers at {address}, the address of controller {id}: the \
+             old directory may be alive. Stop that process, and run this again",
+            local.metadata.display()
+        )));
     }
     if may_be_voter {
         return Ok(());
     }
     await_silence(quorum, old, view)
+}
+
+/// Whether a process runs at this address that does not deny being this controller. Another machine may have got the address.
+fn may_run_at(address: &str, id: NodeId, view: &ObservedQuorum, client: Options) -> bool {
+    match Connection::connect(address, client) {
+        Ok(mut it) => !it.is_other_node(&view.cluster_id, id).unwrap_or(false),
+        Err(why) => !matches!(why, ClientError::Connect { .. }),
+    }
 }
 
 /// Waits until the other voters are a majority that has caught up. A leader that was just elected has not
