@@ -56,6 +56,7 @@ pub use backlog::{BacklogSize, STEPS_IN_FLIGHT_MAX, StepCount};
 pub use config::{ControllerConfig, OwnRegistration};
 pub use controller::Controller;
 pub use decide::controllers::is_replaced;
+pub use decide::old_voters::settings_of_4_4;
 pub use decide::quotas::hosts_to_look_up;
 pub use draft::{Draft, MAX_RECORDS_PER_BATCH, MAX_RECORDS_PER_USER_OP, Savepoint, Unwritable};
 pub use env::{Env, RaftView};

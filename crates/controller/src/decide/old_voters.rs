@@ -34,12 +34,14 @@ pub(super) const SETTINGS_OF_4_4: Addition = Addition {
     release: "4.4",
     // With unstable versions, Kafka 4.3 knows 31.
     level: 32,
-    is_in: |image| {
-        let resources =
-            image.configs.iter().filter(|(it, _)| it.kind != ConfigResourceKind::Broker);
-        resources.flat_map(|(_, all)| all.keys()).any(|it| is_new_in_4_4(it))
-    },
+    is_in: |image| settings_of_4_4(image).next().is_some(),
 };
+
+/// The names of the settings that Kafka 4.3 does not know, once for each topic or group that has them.
+pub fn settings_of_4_4(image: &Image) -> impl Iterator<Item = &str> {
+    let resources = image.configs.iter().filter(|(it, _)| it.kind != ConfigResourceKind::Broker);
+    resources.flat_map(|(_, all)| all.keys()).map(|it| it.as_str()).filter(|it| is_new_in_4_4(it))
+}
 
 impl Addition {
     /// Errors: UNSUPPORTED_VERSION if another voter has registered with an older release, or no voter can register.

@@ -2,8 +2,8 @@
 
 use crate::findings::Severity::{Refusal, Warning};
 use crate::findings::{Findings, listed};
-use quorate_config::table::is_new_in_4_4;
-use quorate_metadata::{ConfigResource, ConfigResourceKind, Image};
+use quorate_controller::settings_of_4_4;
+use quorate_metadata::{ConfigResource, Image};
 use std::collections::BTreeSet;
 
 const METADATA: &str = "the metadata";
@@ -72,9 +72,7 @@ fn check_connection_limits(image: &Image, findings: &mut Findings) {
 
 /// No feature level guards these settings.
 fn check_new_settings(image: &Image, findings: &mut Findings) {
-    let resources = image.configs.iter().filter(|(it, _)| it.kind != ConfigResourceKind::Broker);
-    let names = resources.flat_map(|(_, all)| all.keys()).map(|it| it.as_str());
-    let names = Vec::from_iter(BTreeSet::from_iter(names.filter(|it| is_new_in_4_4(it))));
+    let names = Vec::from_iter(BTreeSet::from_iter(settings_of_4_4(image)));
     if !names.is_empty() {
         let text = format!(
             "topics or groups have the setting(s) {}, which Kafka 4.3 drops from its snapshots. Go to Kafka 4.4 or later, or delete them first",
