@@ -384,6 +384,9 @@ impl Controller {
             self.awaiting_raft.insert(token, (reply, again));
             return step.actions.push(Action::UpgradeKraftVersion { token, level, validate_only });
         }
+        if draft.is_empty() && append::confirms_a_change(&request, &decided.response) {
+            draft.push(NoOpRecord::default());
+        }
         self.append_for(step, draft, client.as_ref());
         self.end_outdated_shutdown(&request);
         if let Some(refused) = &decided.refused

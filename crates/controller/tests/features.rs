@@ -355,7 +355,7 @@ fn raft_writes_kraft_version() {
     world.raft.kraft_version = 0;
     // "Downgrade to release X" names every feature, including unchanged ones.
     assert_eq!(ask(&mut world, update("kraft.version", 0, SAFE)).error_code, 0);
-    assert_eq!(world.written(), [] as [&str; 0]);
+    assert_eq!(world.written(), ["NoOpRecord"]);
     let token = world.send(ControllerRequest::UpdateFeatures(update("kraft.version", 1, UPGRADE)));
     assert_eq!(world.upgrades, [(token, 1, false)]);
     assert!(world.answers.is_empty(), "raft decides");

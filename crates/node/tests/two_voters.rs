@@ -223,6 +223,28 @@ fn response_waits_for_last_batch_of_decision() {
     assert!(pair.response(token).is_some());
 }
 
+/// The other voters may have elected a leader, which has stored another value.
+#[test]
+fn change_without_a_record_waits_for_a_majority() {
+    let mut pair = Pair::active(two_voters());
+    pair.ask(1, quotas(&["a"]));
+    pair.commit();
+    let token = pair.ask(1, quotas(&["a"]));
+    assert!(pair.response(token).is_none());
+    pair.sync();
+    assert!(pair.response(token).is_none());
+    pair.fetch_all();
+    assert_eq!(pair.response(token).map(AnyResponse::error_codes), Some(vec![0]));
+
+    // Neither a trial nor a refusal lets anybody write to the log.
+    let ControllerRequest::AlterClientQuotas(same) = quotas(&["a"]) else { unreachable!() };
+    for request in [AlterClientQuotasRequest { validate_only: true, ..same }.into(), quotas(&[""])]
+    {
+        let token = pair.ask(1, request);
+        assert!(pair.appends() == 0 && pair.response(token).is_some());
+    }
+}
+
 #[test]
 fn resignation_drops_rest_of_decision() {
     let mut pair = Pair::active(two_voters());
