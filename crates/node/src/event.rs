@@ -42,6 +42,11 @@ pub enum Event {
         /// The request.
         rpc: RpcId,
     },
+    /// The result of the driver's regular check of the disk has changed. A node begins with a disk that works.
+    DiskChecked {
+        /// Whether a `PersistElectionState` would succeed now.
+        can_save_vote: bool,
+    },
     /// The last `PersistElectionState` is done. Only a hint: deadlines grow if disks are slow.
     ElectionStateSaved {
         /// How long it took.

@@ -205,6 +205,9 @@ impl Node {
             Event::WasPaused { length } => {
                 self.step_controller(now, ControllerEvent::WasPaused { length })
             }
+            Event::DiskChecked { can_save_vote } => {
+                self.step_raft(now, RaftEvent::DiskChecked { can_save_vote })
+            }
             Event::SlowWorkAhead => self.step_raft(now, RaftEvent::SlowWorkAhead),
             Event::HeartbeatsQueued { since } => {
                 self.step_controller(now, ControllerEvent::HeartbeatsQueued { since })

@@ -32,14 +32,16 @@ pub const RECEIVING: u32 = 20_488;
 pub const CURRENT_LIST: u32 = 20_489;
 /// In a DescribeQuorum response, without content: nobody has used this log since it was recovered or restored.
 pub const UNUSED: u32 = 20_490;
-/// In the fetch of an observer, without content: it would not vote. It has not caught up since its disk was new, or its leader lacks
-/// its first listener.
+/// In a fetch, without content: its sender would not vote. It has not caught up since its disk was new, its leader lacks its first
+/// listener, or its disk would not take a vote.
 pub const CATCHING_UP: u32 = 20_491;
 /// In an ApiVersions request: the directory id of the wanted node, as 16 bytes. A node with another one refuses the request.
 pub const WANTED_DIRECTORY: u32 = 20_492;
+/// In a granted vote: how long the voter's last save took, in milliseconds, as a u32. Only if that was slow.
+pub const SLOW_SAVE: u32 = 20_493;
 
 /// All of these. The fuzzer sends each one.
-pub const ALL: RangeInclusive<u32> = VOTER_DIRECTORIES..=WANTED_DIRECTORY;
+pub const ALL: RangeInclusive<u32> = VOTER_DIRECTORIES..=SLOW_SAVE;
 
 /// The tagged fields of an ApiVersions request that only the node with this directory accepts.
 pub fn wanted_directory(id: Uuid) -> UnknownTags {

@@ -130,6 +130,11 @@ pub enum Event {
         /// Those of all topics.
         count: usize,
     },
+    /// An observer saves no vote, so its fetches do not show whether it could be a voter.
+    DiskChecked {
+        /// Whether the disk would take a vote now.
+        can_save_vote: bool,
+    },
     /// Kafka's broker exits when a controller with its id leads. So this replica does not join the voters by itself while one runs.
     BrokerWithOwnId {
         /// Whether the committed metadata has such a broker that is not fenced.

@@ -179,6 +179,7 @@ impl AsCandidate<'_> {
     may_change! {
         failed_elections_mut: failed_elections as u32,
         no_pre_vote_mut: no_pre_vote as BTreeSet<NodeId>,
+        slow_disks_mut: slow_disks as crate::slow_disks::SlowDisks,
         suspected_leader_mut: suspected_leader as Option<NodeId>,
     }
     may_call! {

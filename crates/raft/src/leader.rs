@@ -405,7 +405,8 @@ impl AsLeader<'_> {
             state.observers.fetches(key, now, joining)
         };
         progress.fetched(cx, key, fetch_offset, leader_end);
-        if !is_catching_up {
+        // A voter that would not vote still acknowledges records. Only a leader that leaves needs more.
+        if !is_catching_up || is_voter && !self.is_removing_itself() {
             self.note_fetch_for_change(cx, key, fetch_offset);
         }
         if is_voter {

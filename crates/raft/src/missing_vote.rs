@@ -33,9 +33,11 @@ pub enum MissingVote {
 
 impl Raft {
     /// Adds to the tagged fields of a fetch. A leader cannot see whether its responses arrive, and must not add a voter that
-    /// would not vote. With two voters, the next loss of the leader would stop the quorum for good.
+    /// would not vote. With two voters, the next loss of the leader would stop the quorum for good. Nor may it remove a voter that the
+    /// quorum needs in place of this one.
     pub(crate) fn add_catching_up(&self, mut tags: UnknownTags) -> UnknownTags {
-        if self.recovery_due.is_some() && !self.is_voter() || self.why_unfit_to_join().is_some() {
+        let is_unfit = !self.can_save_vote || self.why_unfit_to_join().is_some();
+        if self.recovery_due.is_some() && !self.is_voter() || is_unfit {
             tags.insert(CATCHING_UP, Bytes::new());
         }
         tags
@@ -46,6 +48,12 @@ impl Raft {
         let RoleState::Follower(state) = &self.role else { return None };
         let (leader, listener) = (self.voters().get(state.leader)?, &self.config.default_listener);
         let may_join = self.config.is_controller && self.kraft_version() > 0 && !self.is_voter();
+        if may_join && !self.can_save_vote {
+            return Some(
+                "this controller cannot become a voter, because its disk would not take a vote"
+                    .to_owned(),
+            );
+        }
         (may_join && leader.endpoint(listener).is_none()).then(|| {
             format!(
                 "this controller cannot become a voter: its first name in controller.listener.names is {listener}, and leader {} has \

@@ -112,6 +112,8 @@ pub struct Raft {
     pub(crate) has_topics: bool,
     pub(crate) partition_count: usize,
     pub(crate) broker_has_own_id: bool,
+    /// See [`Event::DiskChecked`].
+    pub(crate) can_save_vote: bool,
     /// This machine's clock and the leader's.
     pub(crate) clock: crate::clock_difference::ClockDifference,
     /// Used while this replica is the only voter.
@@ -226,6 +228,7 @@ impl Raft {
             has_topics: recovered.has_topics,
             partition_count: 0,
             broker_has_own_id: false,
+            can_save_vote: true,
             log,
             config,
         };
@@ -301,6 +304,7 @@ impl Raft {
                 self.has_topics |= count > 0;
                 self.partition_count = count;
             }
+            Event::DiskChecked { can_save_vote } => self.can_save_vote = can_save_vote,
             Event::BrokerWithOwnId { runs } => self.broker_has_own_id = runs,
             Event::ChangeRequested => self.note_use(&mut cx),
             Event::Timeout => {}

@@ -5,6 +5,8 @@ use crate::mutant::mutated;
 use crate::raft::Raft;
 use crate::role::RoleState;
 use quorate_base::{Offset, Time};
+use quorate_protocol::UnknownTags;
+use quorate_protocol::own_tags::SLOW_SAVE;
 use std::time::Duration;
 
 /// The longest extension of a deadline.
@@ -24,9 +26,32 @@ pub(crate) struct SlowDisks {
     /// The elections that this replica has started since the high watermark was `committed`.
     elections: u32,
     committed: Option<Offset>,
+    /// The slowest save of the voters that have granted a pre-vote since the last election.
+    reported: Duration,
+    /// The same for those before it.
+    of_voters: Duration,
+}
+
+impl SlowDisks {
+    /// Reads the tagged fields of a response to a pre-vote.
+    pub(crate) fn note_voter(&mut self, tags: &UnknownTags) {
+        let bytes =
+            tags.iter().find(|(tag, _)| *tag == SLOW_SAVE).and_then(|it| it.1.first_chunk());
+        let took = Duration::from_millis(bytes.map_or(0, |it| u32::from_be_bytes(*it)).into());
+        self.reported = self.reported.max(took);
+    }
 }
 
 impl Raft {
+    /// Adds to the tagged fields of a granted vote. A candidate with a fast disk would give up before this voter has saved its vote.
+    pub(crate) fn add_slow_save(&self, mut tags: UnknownTags) -> UnknownTags {
+        if let Some(took) = self.slow_disks.slow_save {
+            let ms = u32::try_from(took.as_millis()).unwrap_or(u32::MAX);
+            tags.insert(SLOW_SAVE, ms.to_be_bytes().to_vec().into());
+        }
+        tags
+    }
+
     /// Whether the last save was slow. Then nothing may shorten the deadline that it has extended: the next election would
     /// begin while the other voters still save the result of this one.
     pub(crate) fn saves_slowly(&self) -> bool {
@@ -34,7 +59,7 @@ impl Raft {
     }
 
     /// The deadline of the current role was set before the save, and the other voters may be as slow. A replica with a fast
-    /// disk only notices that its elections lead to no commit.
+    /// disk notices that its elections lead to no commit. Only Quorate's voters tell it why.
     pub(crate) fn election_state_saved(&mut self, now: Time, took: Duration) {
         if mutated!(self, IgnoresSlowDisks) {
             return;
@@ -48,14 +73,19 @@ impl Raft {
         let failed = match self.role {
             RoleState::Candidate(_) => {
                 disks.elections = disks.elections.saturating_add(1);
+                disks.of_voters = std::mem::take(&mut disks.reported);
                 disks.elections.saturating_sub(USUAL_ELECTIONS)
             }
             RoleState::Leader(_) => disks.elections.saturating_sub(USUAL_ELECTIONS),
             _ => 0,
         };
         let for_others = election.saturating_mul((1 << failed.min(DOUBLINGS_MAX)) - 1);
-        let for_own = disks.slow_save.unwrap_or_default().saturating_mul(SAVES_PER_RESPONSE);
-        let extra = for_own.max(for_others).min(EXTRA_MAX);
+        // Before an election has failed, a voter's last save may be months old.
+        let is_repeated = disks.elections > 1
+            && matches!(self.role, RoleState::Candidate(_) | RoleState::Leader(_));
+        let slowest = disks.slow_save.max(is_repeated.then_some(disks.of_voters));
+        let for_saves = slowest.unwrap_or_default().saturating_mul(SAVES_PER_RESPONSE);
+        let extra = for_saves.max(for_others).min(EXTRA_MAX);
         if extra.is_zero() {
             return;
         }

@@ -55,7 +55,7 @@ impl Raft {
             leader_epoch: leader.epoch,
             vote_granted: result == Ok(true),
             unknown_tags: match result {
-                Ok(true) => self.log_end_for_vote(),
+                Ok(true) => self.add_slow_save(self.log_end_for_vote()),
                 _ => UnknownTags::default(),
             },
         };
@@ -400,6 +400,9 @@ impl AsCandidate<'_> {
                 return self.leave_leader(cx);
             }
             self.note_leader_address(leader, endpoints);
+        }
+        if pre_vote {
+            self.slow_disks_mut().note_voter(&partition.unknown_tags);
         }
         let is_outdated = self.is_outdated(cx, call, &partition.unknown_tags);
         let Some(election) = self.election(pre_vote) else { return };

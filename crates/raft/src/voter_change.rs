@@ -98,7 +98,7 @@ impl Kind {
                     Kind::Removes(key) => format!("{} cannot be removed", as_kafka_shows(*key)),
                 };
                 let text = format!(
-                    "{what} now: voters {silent:?} do not fetch from the leader or are behind, so the voters {:?} could not commit anything. \
+                    "{what} now: voters {silent:?} do not fetch from the leader, are behind or cannot save a vote, so the voters {:?} could not commit anything. \
                      Start those voters first, or remove one of them instead",
                     set.ids()
                 );
@@ -299,6 +299,13 @@ impl AsLeader<'_> {
             has_just_joined || change.fetches.get(&key).is_some_and(|it| *it >= FETCHES_OF_LIVING)
         };
         set.iter().map(|voter| voter.key).filter(|key| !works(*key)).map(|key| key.id).collect()
+    }
+
+    /// Whether the pending change removes this leader, so that an election follows.
+    pub(crate) fn is_removing_itself(&self) -> bool {
+        let RoleState::Leader(state) = &self.role else { return false };
+        let kind = state.change.as_ref().map(|it| &it.kind);
+        matches!(kind, Some(Kind::Removes(key)) if key.id == self.config.node_id)
     }
 
     /// Counts a fetch by a voter of the new set. Called before the fetch may commit anything.

@@ -63,3 +63,36 @@ fn controller_with_another_first_listener_is_not_added() {
         assert_eq!(directory_of(&world, leader, id), None);
     }
 }
+
+/// As the second voter it would exit at once, and the first could elect nobody.
+#[test]
+fn controller_that_cannot_save_a_vote_is_not_added() {
+    for auto_join in [false, true] {
+        let ((mut world, leader), id) = (settled(Kind::Dynamic, &[NodeId(1)]), NodeId(2));
+        world.add_node(id, directory(id));
+        world.nodes.get_mut(&id).expect("a node").config.auto_join = auto_join;
+        world.start(id);
+        for can_save_vote in [false, true] {
+            world.step(id, quorate_raft::Event::DiskChecked { can_save_vote });
+            world.run(Duration::from_secs(5));
+            if !auto_join {
+                world.add_voter(leader, id);
+            }
+            world.run(Duration::from_secs(60));
+            assert_eq!(directory_of(&world, leader, id).is_some(), can_save_vote);
+        }
+    }
+}
+
+#[test]
+fn leader_is_not_removed_next_to_a_voter_that_cannot_save_a_vote() {
+    let (mut world, leader) = settled(Kind::Dynamic, &[1, 2, 3].map(NodeId));
+    let id = NodeId(leader.0 % 3 + 1);
+    for can_save_vote in [false, true] {
+        world.step(id, quorate_raft::Event::DiskChecked { can_save_vote });
+        world.run(Duration::from_secs(2));
+        world.remove_voter(leader, leader);
+        world.run(Duration::from_secs(60));
+        assert_eq!(directory_of(&world, id, leader).is_none(), can_save_vote);
+    }
+}

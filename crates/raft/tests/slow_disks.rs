@@ -32,6 +32,27 @@ fn fast_candidate_waits_longer_after_failed_elections() {
     assert!(lasted[4..].iter().all(|it| (8_000..=16_000).contains(it)), "{lasted:?}");
 }
 
+#[test]
+fn fast_candidate_waits_for_a_voter_that_says_it_is_slow() {
+    let (mut slow, _) = Setup { state: Some(epoch(4)), ..Setup::default() }.start();
+    assert!(slow.vote(vote(2, 5)).0.vote_granted);
+    slow.step(Event::ElectionStateSaved { took: Duration::from_secs(9) });
+    let tags = slow.vote(vote(2, 5)).0.unknown_tags;
+
+    let (mut one, _) = Setup { state: Some(epoch(4)), ..Setup::default() }.start();
+    let mut actions = one.until(Role::Prospective);
+    for expected in [0..3_000, 18_000..70_000] {
+        let PeerResponse::Vote(mut response) = granted(one.raft.epoch()) else { panic!("no vote") };
+        response.topics[0].partitions[0].unknown_tags = tags.clone();
+        one.respond(sent_votes(&actions)[0].0, PeerResponse::Vote(response));
+        assert_eq!(one.raft.role(), Role::Candidate);
+        let saved_ms = one.ms;
+        one.step(Event::ElectionStateSaved { took: Duration::from_millis(1) });
+        actions = one.until(Role::Prospective);
+        assert!(expected.contains(&(one.ms - saved_ms)), "{} ms", one.ms - saved_ms);
+    }
+}
+
 /// After one rejection, the other voter may still be saving its vote. After two, another candidate may be saving its victory.
 #[test]
 fn rejections_do_not_shorten_the_election_of_a_slow_candidate() {

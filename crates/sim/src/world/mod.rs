@@ -470,6 +470,7 @@ fn describe(event: &Event) -> String {
         Event::SnapshotsDeleted { ids } => format!("{} snapshots deleted", ids.len()),
         Event::WasPaused { length } => format!("was paused for {length:?}"),
         Event::ZooKeeperCopy { copy, .. } => format!("{copy:?}"),
+        Event::DiskChecked { can_save_vote } => format!("can save a vote: {can_save_vote}"),
         Event::SlowWorkAhead => "slow work is ahead".to_owned(),
         Event::HeartbeatsQueued { .. } => "heartbeats wait".to_owned(),
         Event::Timeout => "timeout".to_owned(),
