@@ -14,7 +14,7 @@ mod votes;
 pub use disk_reads::{DiskRead, LogSource, read_into_response, read_log, read_snapshot};
 pub use log::{RetentionResult, append, apply_retention, sync, truncate};
 pub use recover::recover;
-pub use rescue::rescue;
+pub use rescue::{keep_displaced, rescue};
 pub use shared_topics::OwnLog;
 pub use snapshots::{InstallError, LoadedSnapshot, SnapshotManager, load_snapshot};
 pub use votes::VoteFiles;

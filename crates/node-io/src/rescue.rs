@@ -6,8 +6,9 @@ use bytes::Bytes;
 use quorate_base::{Offset, Prng};
 use quorate_node::MemoryCopy;
 use quorate_protocol::batch::batches;
-use quorate_storage::{LogReader, LogWriter, StorageError};
+use quorate_storage::{LogReader, LogWriter, Snapshots, StorageError};
 use std::ops::Range;
+use std::path::PathBuf;
 
 /// Replaces the log by a snapshot of the applied records, and a segment with all later ones. Those may not be committed,
 /// but the node may have acknowledged them. Call it after the node's last step. `now_ms` is wall time.
@@ -15,13 +16,37 @@ pub fn rescue(log: &mut LogWriter, copy: &MemoryCopy, now_ms: i64) -> Result<(),
     log.prepare_replacement()?;
     let applied = copy.snapshot.id.offset;
     if applied > 0 {
-        // The random number is only for the name of the temporary file.
-        let prng = Prng::new(now_ms.cast_unsigned());
-        SnapshotManager::new(log.snapshots(), prng, now_ms).try_write(&copy.snapshot, now_ms)?;
+        write_snapshot(log.snapshots(), copy, now_ms)?;
     }
-    let mut rest = read_checked(&log.reader(), applied..copy.start)?;
+    log.replace_damaged(applied, &after_snapshot(log, copy)?)
+}
+
+/// Keeps the records outside the log's folder, after a [`StorageError::OtherLogInPlace`]. They come from the open files, or from memory if
+/// those were overwritten. Returns a pattern for the names of the copies.
+pub fn keep_displaced(
+    log: &LogWriter,
+    copy: Option<&MemoryCopy>,
+    now_ms: i64,
+) -> Result<PathBuf, StorageError> {
+    match (log.keep_displaced(), copy) {
+        (Err(StorageError::FileDamaged { .. }), Some(copy)) => {
+            let write = |snapshots| write_snapshot(snapshots, copy, now_ms);
+            log.keep_displaced_from_memory(copy.snapshot.id, &after_snapshot(log, copy)?, write)
+        }
+        (kept, _) => kept,
+    }
+}
+
+fn write_snapshot(to: Snapshots, copy: &MemoryCopy, now_ms: i64) -> Result<(), StorageError> {
+    // The random number is only for the name of the temporary file.
+    let prng = Prng::new(now_ms.cast_unsigned());
+    SnapshotManager::new(to, prng, now_ms).try_write(&copy.snapshot, now_ms).map(drop)
+}
+
+fn after_snapshot(log: &LogWriter, copy: &MemoryCopy) -> Result<Vec<Bytes>, StorageError> {
+    let mut rest = read_checked(&log.reader(), copy.snapshot.id.offset..copy.start)?;
     rest.extend_from_slice(&copy.batches);
-    log.replace_damaged(applied, &rest)
+    Ok(rest)
 }
 
 /// Reads batches that are only on the disk. The damage may be elsewhere.

@@ -10,8 +10,10 @@
 use crate::disk::{Disk, read_text, remove_if_there, replace_file, with_suffix};
 use crate::error::{At, StorageError};
 use crate::node_dir::METADATA_DIR;
+use crate::vote::{QUORUM_STATE, VOTE};
 use quorate_base::{CommittedMark, NodeId, OffsetAndEpoch, ReplicaKey, Uuid, VoteLimits};
 use serde_json::{Value, json};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -72,6 +74,15 @@ impl CommittedStore {
         matches!(self.disk.len(&self.path), Ok(None | Some(0)))
     }
 
+    /// Whether the file is an earlier one of the same directory than this mark: somebody has put an old copy in its place.
+    pub fn is_older_than(&self, mark: &CommittedMark) -> bool {
+        // A restore has a higher epoch, and may have a lower offset.
+        let is_older =
+            |it: CommittedMark| it.end.offset < mark.end.offset && it.end.epoch <= mark.end.epoch;
+        self.saved_owner().is_ok_and(|it| it == self.owner)
+            && self.load().is_ok_and(|it| it.is_some_and(is_older))
+    }
+
     /// Path of the file.
     pub fn path(&self) -> &Path {
         &self.path
@@ -99,7 +110,7 @@ impl CommittedStore {
         replace_file(self.disk.as_ref(), &self.path, text.as_bytes())
     }
 
-    /// Fails unless both directories of the vote take a new file: the log directory and `__cluster_metadata-0`. It syncs
+    /// Fails unless both files of the vote can be replaced, in the log directory and in `__cluster_metadata-0`. It syncs
     /// nothing, and leaves no file. Do not call it during a [`CommittedStore::save`].
     pub fn check_writable(&self) -> Result<(), StorageError> {
         let in_log = self.path.with_file_name(METADATA_DIR).join(PROBE);
@@ -107,6 +118,24 @@ impl CommittedStore {
             let written = self.disk.create(&path).at("create", &path)?.write_at(b"\n", 0);
             remove_if_there(self.disk.as_ref(), &path)?;
             written.at("write", &path)?;
+        }
+        self.check_replaceable(&self.path.with_file_name(VOTE))?;
+        self.check_replaceable(&self.path.with_file_name(METADATA_DIR).join(QUORUM_STATE))
+    }
+
+    /// Tries what [`replace_file`] needs, without a change. Another thread may be replacing the file.
+    fn check_replaceable(&self, file: &Path) -> Result<(), StorageError> {
+        /// A file of another user can be replaced. An immutable one has another error.
+        const EACCES: i32 = 13;
+        // A folder is synced through a descriptor for reading.
+        let folder = file.parent().unwrap_or(file);
+        self.disk.list(folder).at("list", folder)?;
+        for (path, is_written) in [(file, false), (&with_suffix(file, ".tmp"), true)] {
+            match self.disk.open_write(path) {
+                Err(it) if it.kind() == ErrorKind::NotFound => {}
+                Err(it) if !is_written && it.raw_os_error() == Some(EACCES) => {}
+                other => drop(other.at("replace", path)?),
+            }
         }
         Ok(())
     }
@@ -254,6 +283,19 @@ mod tests {
             store.save(MARK).unwrap();
             disk.crash(&mut Prng::new(seed));
             assert_eq!(store.load().unwrap(), Some(MARK.into()));
+        }
+    }
+
+    #[test]
+    fn vote_that_cannot_be_replaced_is_noticed() {
+        for name in [VOTE, "quorate.vote.tmp", "__cluster_metadata-0/quorum-state.tmp"] {
+            let home = tempfile::tempdir().unwrap();
+            std::fs::create_dir(home.path().join(METADATA_DIR)).unwrap();
+            let store = CommittedStore::new(Arc::new(crate::FileDisk), home.path());
+            store.check_writable().unwrap();
+            // Unlike a file of another user, a folder also stops root.
+            std::fs::create_dir(home.path().join(name)).unwrap();
+            assert!(store.check_writable().unwrap_err().to_string().contains(name));
         }
     }
 

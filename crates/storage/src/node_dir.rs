@@ -122,7 +122,8 @@ pub fn open_node_dir(
         // That vote is as old as the mark.
         remove_if_there(disk.as_ref(), &root.join(VOTE))?;
     }
-    let votes = VoteStore::new(disk.clone(), root, &dir).of_node(config.node_id);
+    let votes =
+        VoteStore::new(disk.clone(), root, &dir).of_node(config.node_id).of_directory(directory_id);
     let saved_election = votes.load()?;
     let no_votes = saved_election.is_none();
     let mut election = saved_election.unwrap_or_default();

@@ -7,6 +7,7 @@
 
 use crate::disk::{Disk, read_text, replace_file};
 use crate::error::{At, StorageError};
+use crate::meta_properties::MetaProperties;
 use crate::mutant::mutated;
 use quorate_base::{Epoch, NodeId, ReplicaKey, UnusedLog, Uuid};
 use serde_json::{Value, json};
@@ -72,6 +73,7 @@ pub struct VoteStore {
     quorum_state: PathBuf,
     vote: PathBuf,
     node_id: Option<NodeId>,
+    directory_id: Option<Uuid>,
     /// What was last read from each file, or written to it.
     texts: RefCell<BTreeMap<PathBuf, String>>,
 }
@@ -85,6 +87,7 @@ impl VoteStore {
             quorum_state: metadata_dir.join(QUORUM_STATE),
             vote: root.join(VOTE),
             node_id: None,
+            directory_id: None,
             texts: RefCell::default(),
         }
     }
@@ -93,6 +96,11 @@ impl VoteStore {
     /// node has voted here: then somebody copied that node's directory and edited `meta.properties`.
     pub fn of_node(self, node_id: NodeId) -> VoteStore {
         VoteStore { node_id: Some(node_id), ..self }
+    }
+
+    /// The same files, as those of the directory with this id.
+    pub fn of_directory(self, directory_id: Uuid) -> VoteStore {
+        VoteStore { directory_id: Some(directory_id), ..self }
     }
 
     /// The later state of the two files; `None` if neither exists. An unreadable file stops the start, because a guess
@@ -220,6 +228,21 @@ impl VoteStore {
             }
         }
         Ok(written)
+    }
+
+    /// Writes `quorate.vote` again if another program has put an earlier one of this directory in its place. Returns whether it has.
+    /// The later of both files counts, so this one is enough.
+    pub fn replace_old_copy(&self) -> Result<bool, StorageError> {
+        let Some(own) = self.texts.borrow().get(&self.vote).cloned() else { return Ok(false) };
+        let Some(found) = read_text(self.disk.as_ref(), &self.vote)? else { return Ok(false) };
+        let epoch = |text: &str| parse_vote(text).map_or(Epoch::MAX, |it| it.epoch);
+        let is_old = found != own && epoch(&found) <= epoch(&own) && self.is_in_own_directory();
+        is_old.then(|| self.write(&self.vote, own)).transpose().map(|it| it.is_some())
+    }
+
+    fn is_in_own_directory(&self) -> bool {
+        let meta = MetaProperties::load(self.disk.as_ref(), &self.root).ok().flatten();
+        meta.and_then(|it| it.directory_id).is_some_and(|it| Some(it) == self.directory_id)
     }
 
     fn write(&self, path: &Path, text: String) -> Result<(), StorageError> {

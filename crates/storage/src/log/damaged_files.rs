@@ -54,11 +54,8 @@ impl LogWriter {
             segments.chain(snapshot).collect()
         };
         for (path, file, size) in files {
-            self.check_length(file.as_ref(), &path, size)?;
-            // The length is right again if the file was emptied in the middle of an append.
-            let header = read_at(file.as_ref(), 0, HEADER_LEN).at("read", &path)?;
-            if size > 0 && BatchHeader::parse(&header).is_err() {
-                return Err(self.damaged(&path, "its first batch is gone".to_owned()));
+            if let Some(why) = why_overwritten(file.as_ref(), &path, size)? {
+                return Err(self.damaged(&path, why));
             }
         }
         Ok(())
@@ -70,14 +67,39 @@ impl LogWriter {
         path: &Path,
         size: u64,
     ) -> Result<(), StorageError> {
-        match file.len().at("look at", path)? {
-            len if len == size => Ok(()),
-            len => Err(self.damaged(path, format!("it has {len} bytes instead of {size}"))),
-        }
+        why_other_length(file, path, size)?.map_or(Ok(()), |why| Err(self.damaged(path, why)))
     }
 
     pub(super) fn damaged(&mut self, file: &Path, why: String) -> StorageError {
         self.poisoned = true;
         StorageError::FileDamaged { file: file.to_owned(), why }
+    }
+}
+
+/// How an open file shows that it no longer has the `size` bytes that this process knows.
+pub(super) fn why_overwritten(
+    file: &dyn DiskFile,
+    path: &Path,
+    size: u64,
+) -> Result<Option<String>, StorageError> {
+    if let Some(why) = why_other_length(file, path, size)? {
+        return Ok(Some(why));
+    }
+    // The length is right again if the file was emptied in the middle of an append.
+    let header = read_at(file, 0, HEADER_LEN).at("read", path)?;
+    if size > 0 && BatchHeader::parse(&header).is_err() {
+        return Ok(Some("its first batch is gone".to_owned()));
+    }
+    Ok(None)
+}
+
+fn why_other_length(
+    file: &dyn DiskFile,
+    path: &Path,
+    size: u64,
+) -> Result<Option<String>, StorageError> {
+    match file.len().at("look at", path)? {
+        len if len == size => Ok(None),
+        len => Ok(Some(format!("it has {len} bytes instead of {size}"))),
     }
 }

@@ -50,6 +50,16 @@ impl LogWriter {
         self.unknown_segment_from(0).or_else(|| self.file_of_later_or_foreign_log())
     }
 
+    /// The same without empty segments. A roll that has failed may have left one next to this log's files.
+    pub fn added_file_of_other_log(&self) -> Option<PathBuf> {
+        let has_content = |path: &PathBuf| !self.disk.len(path).is_ok_and(|it| it == Some(0));
+        self.unknown_segments()
+            .into_iter()
+            .map(|it| it.1)
+            .find(has_content)
+            .or_else(|| self.file_of_later_or_foreign_log().filter(has_content))
+    }
+
     /// The same without the segments that an old copy of this log may have.
     pub(super) fn file_of_later_or_foreign_log(&self) -> Option<PathBuf> {
         let (snapshots, end) = (self.snapshots(), read_lock(&self.shared).log_end);
@@ -66,11 +76,14 @@ impl LogWriter {
 
     /// A segment in the directory that this log does not have, and that begins at this offset or later.
     fn unknown_segment_from(&self, offset: Offset) -> Option<PathBuf> {
-        let segments = segments_in(self.disk.as_ref(), &self.dir).unwrap_or_default();
+        self.unknown_segments().into_iter().find(|it| it.0 >= offset).map(|it| it.1)
+    }
+
+    fn unknown_segments(&self) -> Vec<(Offset, PathBuf)> {
+        let mut segments = segments_in(self.disk.as_ref(), &self.dir).unwrap_or_default();
         let shared = read_lock(&self.shared);
-        let is_own = |base: &i64| shared.segments.iter().any(|it| it.base_offset == *base);
-        let found = segments.into_iter().find(|it| *it >= offset && !is_own(it));
-        found.map(|it| self.dir.join(file_name(it)))
+        segments.retain(|base| shared.segments.iter().all(|it| it.base_offset != *base));
+        segments.into_iter().map(|it| (it, self.dir.join(file_name(it)))).collect()
     }
 
     fn changed_identity(&self) -> Result<Option<String>, StorageError> {

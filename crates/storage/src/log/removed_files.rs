@@ -307,7 +307,9 @@ impl LogWriter {
             let shared = read_lock(&self.shared);
             last(&shared).file.has_name(&last(&shared).path)
         };
-        let other = if is_in_place { None } else { self.file_of_other_log() };
+        // `cp` writes into the open files, so they keep their names.
+        let other =
+            if is_in_place { self.added_file_of_other_log() } else { self.file_of_other_log() };
         other.map_or(Ok(()), |file| Err(StorageError::OtherLogInPlace { file }))
     }
 
