@@ -18,7 +18,7 @@ pub fn command() -> Command {
         .about("Run a controller, or a combined node, in the foreground")
         .long_about(
             "Runs a controller in the foreground. FILE is Kafka's server.properties with process.roles=controller. SIGTERM and \
-             SIGINT stop it with exit code 0; a leader resigns first. So does SIGHUP, except under nohup.\n\nWith process.roles=broker,controller it also runs Kafka's \
+             SIGINT stop it with exit code 0; a leader resigns first. SIGHUP does the same with exit code 129, except under nohup.\n\nWith process.roles=broker,controller it also runs Kafka's \
              broker (quorate.broker.command), starts it again when it ends, and stops it first.",
         )
         .args([

@@ -13,6 +13,9 @@ fn with_old_copy() -> (Node, Server, PathBuf) {
     let node = Node::standalone(1);
     let (old, first) = (node.dir().with_file_name("old"), node.start());
     first.await_active();
+    wait_for("it has saved a commit", || {
+        (epoch_in(&node.dir().join("quorate.committed")) == 1).then_some(())
+    });
     drop(first);
     copy(&node.dir(), &old);
     let settings = [
@@ -36,6 +39,13 @@ fn with_old_copy() -> (Node, Server, PathBuf) {
 fn names_in(dir: &Path) -> Vec<String> {
     let all = fs::read_dir(dir).expect("it exists").map(|it| it.expect("readable").file_name());
     all.map(|it| it.into_string().expect("text")).collect()
+}
+
+/// The epoch in a file of the vote or of the committed offset; 0 without that file.
+fn epoch_in(file: &Path) -> i64 {
+    let json: serde_json::Value =
+        serde_json::from_slice(&fs::read(file).unwrap_or_default()).unwrap_or_default();
+    json["epoch"].as_i64().or(json["leaderEpoch"].as_i64()).unwrap_or(0)
 }
 
 /// Puts the old copy in place of the running controller's directory, stops it, and follows the guide.
@@ -97,4 +107,30 @@ fn displaced_log_is_kept_until_it_is_back() {
     fs::rename(node.dir().join("__cluster_metadata-0"), old.join("away")).expect("moved");
     let (_, output) = server.end();
     assert!(output.contains("Start it again") && !note.exists(), "{output}");
+}
+
+/// With the files of the old copy, it could vote twice, and would let a leader truncate its records.
+#[test]
+fn old_copy_keeps_neither_its_vote_nor_its_commit() {
+    let (node, server, old) = with_old_copy();
+    let epochs = || ["quorate.vote", "quorate.committed"].map(|it| epoch_in(&node.dir().join(it)));
+    wait_for("it has saved a commit of its third start", || (epochs() == [3, 3]).then_some(()));
+    server.freeze();
+    fs::remove_dir_all(node.dir()).and_then(|()| fs::rename(old, node.dir())).expect("moved");
+    assert_eq!(epochs(), [1, 1]);
+    server.signal("CONT");
+    server.signal("TERM");
+    let (_, output) = server.end();
+    assert_eq!(epochs(), [3, 3], "{output}");
+}
+
+#[test]
+fn log_that_cp_has_overwritten_is_kept_from_memory() {
+    survives_old_copy(|dir| {
+        let log = dir.join("__cluster_metadata-0");
+        for name in names_in(&log).iter().filter(|it| it.ends_with(".log")) {
+            fs::write(log.join(name), "older").expect("overwritten");
+        }
+        fs::remove_dir_all(dir).expect("deleted");
+    });
 }

@@ -12,7 +12,7 @@ fn first_voters(ports: &[u16]) -> String {
 #[test]
 fn server_under_nohup_outlives_its_terminal() {
     let node = Node::standalone(1);
-    let server = node.start_with_nohup(1);
+    let server = node.start_through(&["nohup"]);
     // A server that stops can still respond for a moment, so this asks the kernel too.
     let status = std::fs::read_to_string(format!("/proc/{}/status", server.pid())).unwrap();
     let caught = status.lines().find_map(|it| it.strip_prefix("SigCgt:")).unwrap().trim();
@@ -22,6 +22,17 @@ fn server_under_nohup_outlives_its_terminal() {
     server.signal("TERM");
     let (exit_code, log) = server.end();
     assert_eq!(exit_code, Some(0), "{log}");
+}
+
+/// systemd starts a service again only after a failure.
+#[test]
+fn sighup_alone_is_no_success() {
+    let node = Node::standalone(1);
+    // The tests themselves may run under nohup.
+    let server = node.start_through(&["env", "--default-signal=HUP"]);
+    server.signal("HUP");
+    let (exit_code, log) = server.end();
+    assert!(exit_code == Some(129) && log.contains("stopped"), "{exit_code:?} {log}");
 }
 
 #[test]

@@ -308,7 +308,7 @@ struct Server {
     views: watch::Receiver<Option<Arc<CoreView>>>,
     published: watch::Receiver<PublishedImage>,
     core: JoinHandle<core::NodeExit>,
-    disk: JoinHandle<()>,
+    disk: JoinHandle<bool>,
     snapshots: JoinHandle<()>,
     votes: VoteThread,
     audit: Arc<Audit>,
@@ -529,7 +529,8 @@ impl Server {
     ) -> i32 {
         let runtime = &runtimes.listeners;
         let telemetry = self.context.telemetry.clone();
-        shut_down_on_signal(&runtimes.signals, self.queue.clone(), telemetry.clone(), broker);
+        let signals =
+            shut_down_on_signal(&runtimes.signals, self.queue.clone(), telemetry.clone(), broker);
         early_exit.inspect(AbortHandle::abort);
         runtime.spawn(print_when_ready(self.views, node_id, self.listeners));
         for bound in bound {
@@ -551,9 +552,14 @@ impl Server {
             return exit::FAILED;
         };
         match (ended, synced, written) {
-            (Ok(end), Ok(()), Ok(())) => {
-                tracing::info!(exit_code = end.exit_code, "stopped");
-                end.exit_code
+            (Ok(end), Ok(is_closed), Ok(())) => {
+                let exit_code = match end.exit_code {
+                    exit::DONE if !is_closed => exit::FAILED,
+                    exit::DONE => signals.exit_code(),
+                    other => other,
+                };
+                tracing::info!(exit_code, "stopped");
+                exit_code
             }
             _ => {
                 tracing::error!("a thread panicked; the panic message is above");
@@ -564,10 +570,10 @@ impl Server {
 }
 
 /// Waits for a thread that writes to the disk to end; `None` if the disk hangs. No time counts while the thread `is_needed`.
-fn join_in_time(
-    thread: JoinHandle<()>,
+fn join_in_time<T>(
+    thread: JoinHandle<T>,
     is_needed: impl Fn() -> bool,
-) -> Option<std::thread::Result<()>> {
+) -> Option<std::thread::Result<T>> {
     let mut limit = Instant::now() + LAST_WRITES;
     while !thread.is_finished() {
         if is_needed() {

@@ -7,6 +7,7 @@ use crate::logging;
 use crate::telemetry::Telemetry;
 use quorate_node::Event;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -35,6 +36,23 @@ pub(crate) fn exit_on_signal(runtime: &Runtime) -> Option<AbortHandle> {
     Some(task.abort_handle())
 }
 
+/// The stop signals that the process has received.
+#[derive(Clone, Default)]
+pub(crate) struct Received {
+    is_only_hangup: Arc<AtomicBool>,
+}
+
+impl Received {
+    /// The exit code after a clean shutdown. Nobody wants a stop who sends only SIGHUP, as log rotation does. So that code is Kafka's,
+    /// and a service manager starts the controller again.
+    pub(crate) fn exit_code(&self) -> i32 {
+        match self.is_only_hangup.load(Relaxed) {
+            true => 128 + SignalKind::hangup().as_raw_value(),
+            false => exit::DONE,
+        }
+    }
+}
+
 /// SIGTERM, SIGINT and SIGHUP start a clean shutdown: a leader resigns first. The second SIGTERM or SIGINT ends
 /// the process within seconds. The handlers are installed when this returns, and so before the server says that it is ready.
 pub(crate) fn shut_down_on_signal(
@@ -42,8 +60,8 @@ pub(crate) fn shut_down_on_signal(
     core: CoreQueue,
     telemetry: Arc<Telemetry>,
     broker: Option<SupervisedBroker>,
-) {
-    let _runtime = runtime.enter();
+) -> Received {
+    let (_runtime, received) = (runtime.enter(), Received::default());
     let kinds = [SignalKind::terminate(), SignalKind::interrupt()];
     let hup = if is_hangup_ignored() { None } else { signal(SignalKind::hangup()).ok() };
     let [Ok(term), Ok(int)] = kinds.map(signal) else {
@@ -51,8 +69,10 @@ pub(crate) fn shut_down_on_signal(
             "cannot install signal handlers: a stop signal will kill this process without a clean \
              shutdown"
         );
-        return;
+        return received;
     };
+    // It would end the process without a word. With a handler, the write beyond `ulimit -f` fails.
+    drop(signal(SignalKind::from_raw(nix::libc::SIGXFSZ)));
     if let Ok(mut quit) = signal(SignalKind::quit()) {
         runtime.spawn(async move {
             while quit.recv().await.is_some() {
@@ -60,7 +80,8 @@ pub(crate) fn shut_down_on_signal(
             }
         });
     }
-    runtime.spawn(handle((term, int, hup), core, telemetry, broker));
+    runtime.spawn(handle((term, int, hup), core, telemetry, broker, received.clone()));
+    received
 }
 
 async fn handle(
@@ -68,6 +89,7 @@ async fn handle(
     core: CoreQueue,
     telemetry: Arc<Telemetry>,
     broker: Option<SupervisedBroker>,
+    received: Received,
 ) {
     let mut was_asked_to_stop = false;
     for times in 0.. {
@@ -78,6 +100,7 @@ async fn handle(
         };
         // A terminal that closes can send SIGHUP twice. systemd can send it with SIGTERM, and either may be seen first.
         let is_second = !is_hangup && std::mem::replace(&mut was_asked_to_stop, true);
+        received.is_only_hangup.store(!was_asked_to_stop, Relaxed);
         if times == 0 {
             tracing::info!("received a stop signal, shutting down (a leader resigns first)");
             telemetry.stop();

@@ -3,10 +3,10 @@
 
 use quorate_base::{NodeId, Prng};
 use quorate_client::{Admin, CONTROLLERS};
-use quorate_protocol::messages::FetchSnapshotRequest;
 use quorate_protocol::messages::fetch_snapshot_request::{
     PartitionSnapshot, SnapshotId, TopicSnapshot,
 };
+use quorate_protocol::messages::{FetchSnapshotRequest, VoteRequest, vote_request};
 use quorate_server::run::run_on;
 use quorate_storage::parse_snapshot_file_name;
 use quorate_storage::{Disk, DiskFile, DiskLock, FileDisk, FormatSpec, StorageError, format};
@@ -262,13 +262,48 @@ fn a_leader_whose_disk_hangs_gives_up_and_stays_alive() {
     // Its core thread waits for the disk. Reads do not need it.
     let address = format!("127.0.0.1:{}", voters[old].port);
     let mut admin = Admin::connect(&address).expect("it responds to ApiVersions");
-    let cluster = admin.describe_cluster(CONTROLLERS).expect("it responds");
-    assert_eq!(cluster.error_code, 0, "{cluster:?}");
+    // It names the new leader, or lets the client ask another controller.
+    let named = admin.describe_cluster(CONTROLLERS).map(|it| it.controller_id);
+    assert!(!named.is_ok_and(|it| it == old as i32));
     wait_for("the new leader is ready", || (voters[new].get("/readyz")?.0 == 200).then_some(()));
     voters[old].disk.syncs.hang(false);
     wait_for("it follows the new leader", || {
         (voters[old].leader() == Some(new) && voters[old].get("/readyz")?.0 == 200).then_some(())
     });
+}
+
+/// A leader learns of its successor while its disk hangs, and cannot save that.
+#[test]
+fn former_leader_whose_disk_hangs_is_not_active() {
+    let home = tempfile::tempdir().expect("a directory");
+    // Without appends, the leader does not notice its disk before it is asked for a vote.
+    let voters = start_with(home.path(), 3, Duration::ZERO, "metadata.max.idle.interval.ms=0");
+    let is_ready = |it: &Voter| it.get("/readyz").is_some_and(|it| it.0 == 200);
+    let old =
+        wait_for("all are ready", || voters[0].leader().filter(|_| voters.iter().all(is_ready)));
+    let epoch = wait_for("it has an epoch", || voters[old].status("epoch"));
+    voters[old].disk.syncs.hang(true);
+    let address = format!("127.0.0.1:{}", voters[old].port);
+    let connect = || Admin::connect(&address).expect("it responds to ApiVersions");
+    let partitions = vec![vote_request::PartitionData {
+        replica_id: (old as i32 + 1) % 3,
+        replica_epoch: epoch as i32 + 1,
+        last_offset_epoch: epoch as i32,
+        last_offset: 1_000,
+        ..Default::default()
+    }];
+    let topic_name = "__cluster_metadata".into();
+    let topics = vec![vote_request::TopicData { topic_name, partitions, ..Default::default() }];
+    let request = VoteRequest { voter_id: old as i32, topics, ..Default::default() };
+    let mut candidate = connect();
+    std::thread::spawn(move || candidate.connection().send(&request.into()));
+    wait_for("it shows the new epoch", || voters[old].status("epoch").filter(|it| *it > epoch));
+    assert_ne!(voters[old].leader(), Some(old));
+    wait_for("it sends clients to the others", || connect().describe_cluster(CONTROLLERS).err());
+    voters[old].disk.syncs.hang(false);
+    let names_leader =
+        || connect().describe_cluster(CONTROLLERS).ok().filter(|it| it.controller_id >= 0);
+    wait_for("it names a leader again", names_leader);
 }
 
 /// One save of a vote takes longer than an election may take by the configuration.

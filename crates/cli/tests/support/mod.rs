@@ -197,12 +197,12 @@ impl Node {
         self.spawn(settings).await_line(self.id)
     }
 
-    /// Starts a server as `nohup quorate server` does.
-    pub fn start_with_nohup(&self, id: i32) -> Server {
-        let mut command = Command::new("nohup");
-        command.arg(binary().get_program()).args(self.server_args());
+    /// Starts a server with another command, such as `nohup`.
+    pub fn start_through(&self, words: &[&str]) -> Server {
+        let mut command = Command::new(words[0]);
+        command.args(&words[1..]).arg(binary().get_program()).args(self.server_args());
         let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
-        Server { child: child.expect("nohup runs"), ready: String::new() }.await_line(id)
+        Server { child: child.expect("it runs"), ready: String::new() }.await_line(self.id)
     }
 
     /// Starts a server that may never print its ready line.
@@ -275,6 +275,17 @@ impl Server {
         let pid = Pid::from_raw(self.child.id().try_into().expect("a pid"));
         let status = waitpid(pid, Some(WaitPidFlag::WUNTRACED)).expect("a child");
         assert!(matches!(status, WaitStatus::Stopped(..)), "{status:?}");
+    }
+
+    /// Reads its log up to such a line, or until it ends.
+    pub fn log_until(&mut self, is_last: impl Fn(&str) -> bool) -> String {
+        let mut read = Vec::new();
+        for line in BufReader::new(self.child.stderr.as_mut().expect("a pipe")).lines() {
+            if is_last(read.push_mut(line.expect("text"))) {
+                break;
+            }
+        }
+        read.join("\n")
     }
 
     pub fn is_running(&mut self) -> bool {

@@ -2,6 +2,7 @@
 
 use super::clock::Clock;
 use super::disk::DiskThread;
+use super::disk_wait::DiskWait;
 use super::lanes::Lane;
 use super::meter::{CoreView, Meter, VIEW_INTERVAL};
 use super::pending_writes::PendingWrites;
@@ -287,7 +288,8 @@ impl Core {
         for action in actions.drain(..) {
             match action {
                 Action::PersistElectionState(state) => {
-                    let (waiting, began) = (self.meter.waits_for_disk(), Instant::now());
+                    let began = Instant::now();
+                    let waiting = DiskWait::begin(&mut self.meter, &self.node, &self.tools);
                     match self.tools.votes.save(state, VIEW_INTERVAL, waiting) {
                         Ok(Ok(())) => save_took = Some(began.elapsed()),
                         Ok(Err(error)) => {
@@ -306,11 +308,12 @@ impl Core {
                     if leads {
                         self.writings.appended(&batch);
                     }
-                    self.tools.disk.append(batch, VIEW_INTERVAL, self.meter.waits_for_disk());
+                    let waiting = DiskWait::begin(&mut self.meter, &self.node, &self.tools);
+                    self.tools.disk.append(batch, VIEW_INTERVAL, waiting);
                 }
                 Action::TruncateLog { to } => {
                     self.meter.truncated(to.offset);
-                    let waiting = self.meter.waits_for_disk();
+                    let waiting = DiskWait::begin(&mut self.meter, &self.node, &self.tools);
                     if self.tools.disk.truncate(to, VIEW_INTERVAL, waiting).is_err() {
                         tracing::error!(%to, "stopping: cannot truncate the metadata log");
                         return Some(NodeExit { exit_code: exit::FAILED });
@@ -334,7 +337,7 @@ impl Core {
                 }
                 Action::WriteSnapshot(job) => self.tools.snapshots.write(job),
                 Action::SnapshotDownload { id, position, bytes } => {
-                    let waiting = self.meter.waits_for_disk();
+                    let waiting = DiskWait::begin(&mut self.meter, &self.node, &self.tools);
                     let snapshots = &self.tools.snapshots;
                     snapshots.download(id, position, bytes, VIEW_INTERVAL, waiting);
                 }

@@ -68,22 +68,23 @@ impl Drop for EndOfQueue<'_> {
 }
 
 impl DiskThread {
-    /// Starts the thread. It ends with [`DiskThread::close`], or after a failure, which it reports.
+    /// Starts the thread. It ends with [`DiskThread::close`], or after a failure, which it reports. It returns whether it has found its
+    /// files in place, and closed them.
     pub fn start(
         log: LogWriter,
         committed: CommittedStore,
         core: CoreQueue,
         telemetry: Arc<Telemetry>,
-    ) -> std::io::Result<(DiskThread, JoinHandle<()>)> {
+    ) -> std::io::Result<(DiskThread, JoinHandle<bool>)> {
         let (jobs, queue) = channel();
-        let mut marks = MarkThread::start(committed, telemetry.clone())?;
+        let mut marks = MarkThread::start(committed, core.clone(), telemetry.clone())?;
         let reads = ReadAheadThread::start(log.read_ahead())?;
         let handle = DiskThread { jobs, generation: Arc::default(), telemetry: telemetry.clone() };
         let thread =
             std::thread::Builder::new().name("quorate-disk".to_owned()).spawn(move || {
                 let _guard = FailIfPanicking { core: core.clone(), thread: "disk" };
                 let _no_waiting = EndOfQueue(&telemetry);
-                run(log, reads, &mut marks, &queue, &core, &telemetry);
+                run(log, reads, &mut marks, &queue, &core, &telemetry)
             })?;
         Ok((handle, thread))
     }
@@ -159,7 +160,7 @@ fn run(
     jobs: &Receiver<Job>,
     core: &CoreQueue,
     telemetry: &Telemetry,
-) {
+) -> bool {
     let mut files = FileCheck::new(telemetry, reads);
     let copy = match work(&mut log, &mut files, marks, jobs, core, telemetry) {
         Ok(copy) => match files.last(&mut log) {
@@ -167,25 +168,37 @@ fn run(
                 tracing::error!("{error}");
                 copy
             }
-            checked => {
-                if let Err(error) = checked.and_then(|()| log.close()) {
-                    tracing::error!("the metadata log cannot be closed: {error}");
-                }
-                return;
-            }
+            checked => return close(log, checked),
         },
         Err(error) => {
             // A write also fails if its directory was deleted. Only this process has the files then.
             let error = files.last(&mut log).err().unwrap_or(error);
             core.fail(format!("the metadata log cannot be written: {error}"), error.exit_code());
             if !matches!(error, StorageError::FileDamaged { .. }) {
-                return;
+                return false;
             }
             telemetry.queues.log_bytes.close();
             wait_for_copy(marks, jobs)
         }
     };
+    // The process may be killed while it waits for the operator.
+    telemetry.hold_last_copy(true);
+    marks.put_back();
     rescue(&mut log, copy.as_deref(), telemetry);
+    false
+}
+
+/// Closes the log after its last check, and returns whether the next start finds it as this process has left it.
+fn close(log: LogWriter, checked: Result<(), StorageError>) -> bool {
+    let is_mixed = checked.is_ok() && log.added_file_of_other_log().is_some();
+    if let Some(why) = is_mixed.then(|| log.find_foreign_file()).flatten() {
+        tracing::error!("the log directory has a file of another log: {why}");
+    }
+    let closed = checked.and_then(|()| log.close());
+    if let Err(error) = &closed {
+        tracing::error!("the metadata log cannot be closed: {error}");
+    }
+    closed.is_ok() && !is_mixed
 }
 
 /// Waits until the node has stopped. Meanwhile nothing is appended, so the node acknowledges nothing.

@@ -3,8 +3,10 @@
 //!
 //! It also checks that a vote could be saved, even while there is no new mark.
 
+use super::queue::CoreQueue;
 use crate::telemetry::Telemetry;
 use quorate_base::CommittedMark;
+use quorate_node::Event;
 use quorate_storage::CommittedStore;
 use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
@@ -15,7 +17,7 @@ const IDLE_CHECK: Duration = Duration::from_secs(1);
 
 enum Job {
     Save(CommittedMark),
-    /// Saves the last mark again if its file was deleted.
+    /// Saves the last mark again if its file was deleted, or if an old copy has replaced it.
     PutBack,
     /// Dropped when all earlier marks are saved.
     Flush(Sender<()>),
@@ -30,17 +32,20 @@ pub(super) struct MarkThread {
 impl MarkThread {
     pub(super) fn start(
         store: CommittedStore,
+        core: CoreQueue,
         telemetry: Arc<Telemetry>,
     ) -> std::io::Result<MarkThread> {
         let (mut newest, mut is_saved) = (store.load().ok().flatten(), true);
-        MarkThread::start_with(move |mark| {
-            if telemetry.holds_last_copy() {
+        MarkThread::start_with(move |mark, puts_back| {
+            // The old mark would let a leader truncate the records that this process has just saved.
+            let is_old = puts_back && newest.as_ref().is_some_and(|it| store.is_older_than(it));
+            if telemetry.holds_last_copy() && !is_old {
                 (newest, is_saved) = (mark.or(newest.take()), false);
                 return;
             }
             telemetry.saving_since.send_replace(Some(telemetry.clock.time()));
             // The mark may be out of date: a save that fails is repeated within a second.
-            let is_due = mark.is_some() || !is_saved || store.is_missing();
+            let is_due = mark.is_some() || !is_saved || is_old || store.is_missing();
             newest = mark.or(newest.take());
             let saved = newest.clone().filter(|_| is_due).map_or(Ok(()), |mark| store.save(mark));
             is_saved = saved.is_ok();
@@ -48,6 +53,9 @@ impl MarkThread {
                 saved.and_then(|()| store.check_writable()).err().map(|it| it.to_string());
             telemetry.saving_since.send_replace(None);
             let before = telemetry.unwritable.send_replace(failure.clone());
+            if failure.is_some() != before.is_some() {
+                core.tell(Event::DiskChecked { can_save_vote: failure.is_none() });
+            }
             if let Some(error) = failure.filter(|it| Some(it) != before.as_ref()) {
                 tracing::warn!(
                     "this controller could not save a vote or its committed offset: {error}. Check its disk, the owner of its \
@@ -57,17 +65,19 @@ impl MarkThread {
         })
     }
 
-    /// `save` gets `None` if there was nothing to save for a while.
+    /// `save` gets `None` if there was nothing to save for a while, and whether it has to read the file.
     fn start_with(
-        mut save: impl FnMut(Option<CommittedMark>) + Send + 'static,
+        mut save: impl FnMut(Option<CommittedMark>, bool) + Send + 'static,
     ) -> std::io::Result<MarkThread> {
+        // A node that has caught up may join the voters before it saves any mark.
+        save(None, false);
         let (jobs, queue) = channel();
         std::thread::Builder::new().name("quorate-marks".to_owned()).spawn(move || {
             loop {
                 let first = match queue.recv_timeout(IDLE_CHECK) {
                     Ok(job) => job,
                     Err(RecvTimeoutError::Timeout) => {
-                        save(None);
+                        save(None, false);
                         continue;
                     }
                     Err(RecvTimeoutError::Disconnected) => return,
@@ -81,7 +91,7 @@ impl MarkThread {
                     }
                 }
                 if newest.is_some() || puts_back {
-                    save(newest);
+                    save(newest, puts_back);
                 }
             }
         })?;
@@ -101,6 +111,12 @@ impl MarkThread {
         }
     }
 
+    /// Makes sure that the file has the last mark, and waits for that. It reads the file, so call it only when the node has stopped.
+    pub(super) fn put_back(&self) {
+        let _ = self.jobs.send(Job::PutBack);
+        self.flush();
+    }
+
     /// Waits until the last mark is saved.
     pub(super) fn flush(&self) {
         let (done, wait) = channel();
@@ -111,8 +127,7 @@ impl MarkThread {
 
 impl Drop for MarkThread {
     fn drop(&mut self) {
-        let _ = self.jobs.send(Job::PutBack);
-        self.flush();
+        self.put_back();
     }
 }
 
@@ -128,7 +143,9 @@ mod tests {
         let mark = CommittedMark::from(OffsetAndEpoch { offset: 7, epoch: 1 });
         store.save(mark.clone()).unwrap();
         let telemetry = Telemetry::new(crate::driver::clock::Clock::start());
-        let marks = MarkThread::start(store.clone(), telemetry).unwrap();
+        let marks =
+            MarkThread::start(store.clone(), crate::driver::queue::core_queue().0, telemetry)
+                .unwrap();
         std::fs::remove_file(store.path()).unwrap();
         drop(marks);
         assert_eq!(store.load().unwrap(), Some(mark));
@@ -138,7 +155,7 @@ mod tests {
     fn only_new_offsets_are_saved_in_the_background() {
         let mark = |offset| CommittedMark::from(OffsetAndEpoch { offset, epoch: 1 });
         let ((disk, turns), (done, saved)) = (channel(), channel());
-        let save = move |mark: Option<CommittedMark>| {
+        let save = move |mark: Option<CommittedMark>, _| {
             let Some(mark) = mark else { return };
             // Each save waits for a message from `disk`, until `disk` is dropped.
             let _ = turns.recv_timeout(Duration::from_secs(60));

@@ -74,6 +74,18 @@ struct Shown {
     active: bool,
 }
 
+impl Shown {
+    fn of(node: &Node) -> Shown {
+        let status = node.status();
+        Shown {
+            role: status.role,
+            epoch: status.epoch,
+            leader: status.leader,
+            active: status.active,
+        }
+    }
+}
+
 impl Meter {
     /// Counts in `telemetry` and publishes the node's state in `views`.
     pub fn new(telemetry: Arc<Telemetry>, views: watch::Sender<Option<Arc<CoreView>>>) -> Meter {
@@ -97,19 +109,19 @@ impl Meter {
         }
     }
 
-    /// Returns a function to call regularly while the core thread waits for the disk. It shows that the thread is
-    /// alive, and since when it has been waiting, so that the node is reported as not ready.
-    pub fn waits_for_disk(&self) -> impl FnMut() + use<> {
-        let (telemetry, views) = (self.telemetry.clone(), self.views.clone());
-        let since = telemetry.clock.time();
-        move || {
-            telemetry.core.beat(telemetry.clock.time());
-            views.send_modify(|view| {
-                if let Some(view) = view {
-                    Arc::make_mut(view).unsynced_since.get_or_insert(since);
-                }
-            });
+    /// Call this regularly while the core thread waits for the disk. It shows that the thread is alive, and since when it has been
+    /// waiting, so that the node is reported as not ready. It also shows a new role, because the wait may never end.
+    pub fn still_waits(&mut self, since: Time, node: &Node) {
+        let now = self.telemetry.clock.time();
+        self.telemetry.core.beat(now);
+        if Shown::of(node) != self.shown {
+            self.show(node, now);
         }
+        self.views.send_modify(|view| {
+            if let Some(view) = view {
+                Arc::make_mut(view).unsynced_since.get_or_insert(since);
+            }
+        });
     }
 
     /// What is wrong with the disk, if this node is the leader and another one may have a majority. Returns that
@@ -241,13 +253,7 @@ impl Meter {
 
     /// Publishes a new view if the last one is old or wrong.
     fn show(&mut self, node: &Node, now: Time) {
-        let status = node.status();
-        let shown = Shown {
-            role: status.role,
-            epoch: status.epoch,
-            leader: status.leader,
-            active: status.active,
-        };
+        let shown = Shown::of(node);
         let changed = shown != self.shown;
         if changed {
             self.shown = shown;

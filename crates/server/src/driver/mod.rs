@@ -5,6 +5,7 @@ pub mod clock;
 pub mod core;
 pub(crate) mod deletions;
 pub mod disk;
+mod disk_wait;
 mod file_check;
 mod free_space;
 pub(crate) mod kept_lock;

@@ -30,7 +30,7 @@ pub(super) fn rescue(log: &mut LogWriter, copy: Option<&MemoryCopy>, telemetry: 
         let result = attempt(log, copy);
         match &result {
             Err(Failed::ForNow(StorageError::OtherLogInPlace { .. })) => {
-                let kept = log.keep_displaced();
+                let kept = quorate_node_io::keep_displaced(log, copy, wall_ms());
                 if was_kept.replace(kept.is_ok()) != Some(kept.is_ok()) {
                     report_displaced(kept);
                 }

@@ -20,8 +20,9 @@ const LAST_CHECK_MAX: Duration = Duration::from_secs(5);
 
 enum Job {
     Save(ElectionState, Sender<Result<(), StorageError>>),
-    /// The sender is dropped when that is done.
-    PutBack(Option<Sender<()>>),
+    PutBack,
+    /// The last job. The sender is dropped when that is done.
+    Finish(Sender<()>),
 }
 
 /// A handle to the vote thread. The thread ends with the last clone.
@@ -50,7 +51,7 @@ impl VoteThread {
                 if is_missing()
                     && let Some(jobs) = handle.upgrade()
                 {
-                    let _ = jobs.send(Job::PutBack(None));
+                    let _ = jobs.send(Job::PutBack);
                 }
             }
         })?;
@@ -59,8 +60,11 @@ impl VoteThread {
             for job in queue {
                 match job {
                     Job::Save(state, done) => drop(done.send(store.save(&state))),
-                    Job::PutBack(_) if telemetry.holds_last_copy() => {}
-                    Job::PutBack(_done) => put_back(&store),
+                    Job::PutBack => put_back(&store, &telemetry),
+                    Job::Finish(_done) => {
+                        put_back(&store, &telemetry);
+                        replace_old_copy(&store);
+                    }
                 }
             }
         })?;
@@ -79,22 +83,39 @@ impl VoteThread {
         wait_in_steps(&wait, step, waiting).ok_or(VotesGone)
     }
 
-    /// Writes deleted files again. Call it after the disk thread has ended: only that creates a deleted directory again.
+    /// Writes deleted and replaced files again. Call it after the disk thread has ended: only that creates a deleted directory again.
     pub fn finish(self) {
         let (done, wait) = channel();
-        let _ = self.jobs.send(Job::PutBack(Some(done)));
+        let _ = self.jobs.send(Job::Finish(done));
         let _ = wait.recv_timeout(LAST_CHECK_MAX);
     }
 }
 
 /// The mark thread reports a directory that takes no files.
-fn put_back(files: &VoteFiles) {
+fn put_back(files: &VoteFiles, telemetry: &Telemetry) {
+    // The directory may be that of another log.
+    if telemetry.holds_last_copy() {
+        return;
+    }
     for path in files.0.put_back().unwrap_or_default() {
         tracing::warn!(
             "{} was deleted or emptied. It holds this controller's vote, so this process has written it again. Keep clean-up jobs away \
              from this directory",
             path.display()
         );
+    }
+}
+
+/// This reads the file, and a read that hangs would keep the node out of an election. So it happens only at the end.
+fn replace_old_copy(files: &VoteFiles) {
+    match files.0.replace_old_copy() {
+        Ok(false) => {}
+        Ok(true) => tracing::warn!(
+            "an old copy has replaced this controller's vote, so this process has written it again"
+        ),
+        Err(error) => {
+            tracing::warn!("the file with this controller's vote could not be checked: {error}")
+        }
     }
 }
 

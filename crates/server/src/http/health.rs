@@ -40,7 +40,11 @@ pub fn alive(signs: &HealthInputs<'_>) -> Result<(), String> {
 /// Whether the node's last view is still current. If the core thread is stuck, another node is probably the leader by
 /// now. Metrics that still show this node as the active controller would then show two of them.
 pub fn is_current(signs: &HealthInputs<'_>) -> bool {
-    alive(signs).is_ok()
+    // A core thread that waits for the disk is alive, but it handles no requests either.
+    let is_outdated = |view: &CoreView| {
+        view.node.status.active && signs.now.time.since(view.at.time) > CORE_STUCK
+    };
+    alive(signs).is_ok() && !signs.view.is_some_and(is_outdated)
 }
 
 /// Whether this node is ready. If not, the error says why.

@@ -178,6 +178,8 @@ async fn converse(
     });
     let mut connection = pin!(
         http1::Builder::new()
+            // Its library panics if the clock is before 1970.
+            .auto_date_header(false)
             .max_headers(FIELDS_MAX)
             .max_buf_size(HEAD_MAX_BYTES)
             // Otherwise hyper may copy a page, and the copy would not count.

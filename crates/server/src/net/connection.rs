@@ -40,6 +40,7 @@ use std::future::pending;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::sync::oneshot;
@@ -499,6 +500,10 @@ impl Connection {
             error = self.reader.watch_for_close(&mut self.stream) => return Err(error.into()),
         };
         if let Some(response) = read {
+            let asks_for_leader = matches!(response, AnyResponse::DescribeCluster(_));
+            if asks_for_leader && shared.telemetry.cannot_name_leader.load(Relaxed) {
+                return Err(CloseReason::DiskHangs);
+            }
             return Ok(Reply::of(response));
         }
         let lane = self.context.members.lane(&request, &context, bytes);

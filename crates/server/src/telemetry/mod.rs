@@ -80,6 +80,8 @@ pub struct Telemetry {
     pub reads: DiskJobs,
     /// The disk has failed such a read since the core thread last looked.
     pub has_read_failed: AtomicBool,
+    /// The core thread has been waiting for the disk for seconds, so it cannot learn whom the others have elected.
+    pub cannot_name_leader: AtomicBool,
     /// The snapshot that is being written.
     pub snapshot_writes: DiskJobs,
     /// Why the next start would lack a file of the metadata directory.
@@ -131,6 +133,7 @@ impl Telemetry {
             segments: Arc::default(),
             reads: DiskJobs::default(),
             has_read_failed: AtomicBool::new(false),
+            cannot_name_leader: AtomicBool::new(false),
             snapshot_writes: DiskJobs::default(),
             missing_file: tokio::sync::watch::Sender::default(),
             unusable_migration_file: tokio::sync::watch::Sender::default(),
@@ -228,7 +231,9 @@ impl EventKind {
             | Event::ResponseArriving { .. }
             | Event::PeerDown { .. }
             | Event::BrokerProcessDead { .. } => EventKind::Peer,
-            Event::Persisted { .. } | Event::ElectionStateSaved { .. } => EventKind::Persisted,
+            Event::Persisted { .. }
+            | Event::ElectionStateSaved { .. }
+            | Event::DiskChecked { .. } => EventKind::Persisted,
             Event::LogRead { .. } => EventKind::LogRead,
             Event::WasPaused { .. }
             | Event::HeartbeatsQueued { .. }

@@ -254,6 +254,7 @@ fn file_that_only_java_reads_is_no_failed_disk() {
     let mut node = Node::new();
     node.rescue("second");
     fs::write(node.path("second").join(META_PROPERTIES), b"# caf\xe9\nversion=1").unwrap();
+    assert!(list(&node.path("second"), None).is_some());
     node.check.dirs.push(node.path("second"));
     assert!(node.start().is_err());
 }

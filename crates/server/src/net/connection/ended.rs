@@ -79,6 +79,11 @@ pub enum CloseReason {
     /// Unread responses of other clients use all memory for responses.
     #[error("no memory is left for a response of {0} bytes, because clients do not read theirs")]
     ResponseMemory(usize),
+    /// A response without the leader would keep Kafka's admin client from asking another controller.
+    #[error(
+        "this controller waits for its disk, so it cannot tell who leads; the client has to ask another one"
+    )]
+    DiskHangs,
     /// The core thread did not respond, because the process is ending.
     #[error("shutting down")]
     Stopping,
@@ -126,6 +131,7 @@ impl CloseReason {
             CloseReason::NoRequest => "silent",
             CloseReason::Unread => "unread",
             CloseReason::ResponseMemory(_) => "response_memory",
+            CloseReason::DiskHangs => "disk",
             CloseReason::Stopping => "stopping",
         }
     }
