@@ -303,6 +303,9 @@ fn replaced_directory_starts_after_a_displaced_log() {
     let note = node.dir().join(quorate_storage::DISPLACED);
     fs::write(&note, "").unwrap();
     let line = ["quorum", "replace-controller", "-c", &node.file(), "-b", &first.address];
-    let answer = quorate(&[&line[..], &["--start", "false"]].concat());
+    quorate(&[&line[..], &["--start", "false"]].concat()).assert_err(3, "may be the last copy");
+    fs::write(node.dir().join(SEGMENT), "").unwrap();
+    quorate(&["fsck", &node.dir().display().to_string()]).assert_out(1, "quorate.displaced");
+    let answer = quorate(&[&line[..], &["--start", "false", "--accept-loss"]].concat());
     assert!(answer.out.contains("Formatted") && !note.exists(), "{answer:?}");
 }

@@ -154,6 +154,17 @@ impl Inspection {
         self.committed.filter(|_| !self.metadata_dir.as_deref().is_some_and(has_kafka_run))
     }
 
+    /// A file that shows that an old copy has replaced this log under a running controller. The newer records are outside the log then,
+    /// until the operator has chosen.
+    pub fn undecided_file(&self) -> Option<PathBuf> {
+        let saved = self.findings.iter().find(|it| it.kind == Kind::SavedFile);
+        saved.map(|it| it.place.path.clone()).or_else(|| self.note_of_displaced_log())
+    }
+
+    pub(crate) fn note_of_displaced_log(&self) -> Option<PathBuf> {
+        self.root().map(|it| it.path.join(quorate_storage::DISPLACED)).filter(|it| it.exists())
+    }
+
     /// Whether this node has kept its log against a leader that lacks some of its records.
     pub fn has_refused_leader(&self) -> bool {
         self.refused_epoch.or(self.refused_recovery).is_some()

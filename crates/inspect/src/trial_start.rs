@@ -8,12 +8,12 @@ use quorate_storage::{LogConfig, NodeDirConfig, ReadOnlyDisk, StorageError, open
 use std::sync::Arc;
 
 impl Inspection {
-    /// Sets [`Inspection::start_refusal`], and reports it as a finding unless there is another problem. It reads the log again, and
+    /// Sets [`Inspection::start_refusal`], and reports it as a finding unless another problem explains it. It reads the log again, and
     /// changes no file. A directory that is in use is not tried.
     pub fn with_trial_start(mut self) -> Inspection {
         self.start_refusal = self.try_start();
         if let Some((why, root)) = self.start_refusal.clone().zip(self.root())
-            && self.is_clean()
+            && (self.is_clean() || self.note_of_displaced_log().is_some())
         {
             let place = Location::of(&root.path);
             self.findings.push(Finding { place, kind: Kind::StartRefused { why } });

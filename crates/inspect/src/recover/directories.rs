@@ -8,7 +8,7 @@ use crate::behind_damage;
 use crate::finding::Kind;
 use crate::inspection::{InspectOptions, Inspection, inspect};
 use quorate_base::ReplicaKey;
-use quorate_storage::{DISPLACED, LOCK, lock_holder};
+use quorate_storage::{LOCK, lock_holder};
 use std::path::{Path, PathBuf};
 
 /// Inspects the directories of the request. None is left out silently: it may have the best log.
@@ -53,9 +53,7 @@ pub(super) fn read_all(request: &Request) -> Result<Vec<Candidate>, PlanError> {
                 meta.cluster_id
             )));
         }
-        let saved = found.findings.iter().find(|it| it.kind == Kind::SavedFile);
-        let displaced = found.root().map(|it| it.path.join(DISPLACED)).filter(|it| it.exists());
-        if let Some(saved) = saved.map(|it| it.place.path.clone()).or(displaced) {
+        if let Some(saved) = found.undecided_file() {
             return Err(PlanError::Wrong(format!(
                 "{} may have records that no log has. Decide about it first: `quorate fsck {}` says how",
                 saved.display(),

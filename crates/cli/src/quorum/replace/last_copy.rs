@@ -32,6 +32,14 @@ pub(super) fn check_nothing_is_lost(
 ) -> Result<(), Failure> {
     let Some(found) = &local.log else { return Ok(()) };
     let dir = local.metadata.display();
+    // The comparison below would see only the old copy.
+    if let Some(file) = found.undecided_file() {
+        return Err(refused(format!(
+            "{} shows that an old copy has replaced the log in {dir}. The newer one is next to that file, and may be the last copy of \
+             some metadata. Put it back first: `quorate fsck {dir}` says how. {DECIDE}",
+            file.display()
+        )));
+    }
     let has_refused = found.has_refused_leader();
     let may_be_left_out = has_refused || is_across_a_recovery(found, view.leader_epoch);
     let read = found.log.image.as_ref();
