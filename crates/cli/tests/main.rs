@@ -36,6 +36,7 @@ mod renewals;
 mod replacement;
 mod request_limit;
 mod restore_with_brokers;
+mod running_mistakes;
 mod scram_quorum;
 mod secured;
 mod server;
