@@ -231,6 +231,12 @@ impl Raft {
             return epoch;
         }
         let after_own = self.led_epoch.map_or(0, |led| led.saturating_add(1));
+        // Kafka 4.3 leaves a leader that responds only for a higher epoch, and a node that is cut off learns none. After a
+        // resignation, it gets a moment to name its successor.
+        let is_seeking = matches!(self.role, RoleState::Unattached(_) | RoleState::Prospective(_));
+        if is_seeking && self.led_epoch == Some(epoch) {
+            return after_own;
+        }
         epoch.min(self.log.last_epoch().max(after_own))
     }
 

@@ -86,7 +86,7 @@ impl Kind {
             Kind::Adds(voter) if silent.contains(&voter.key.id) => {
                 let text = format!(
                     "no process with the directory of {} has caught up with the leader in time; nothing was changed. Check the \
-                     directory id in meta.properties of node {}",
+                     directory id in meta.properties of node {}, and its log for warnings",
                     as_kafka_shows(voter.key),
                     voter.key.id
                 );

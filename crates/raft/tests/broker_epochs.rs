@@ -48,3 +48,13 @@ fn former_leader_sends_brokers_to_the_next_epoch() {
     leader.vote(vote(2, 60));
     assert_eq!(told(&mut leader, BROKER), (-1, 6));
 }
+
+/// The other voters have elected a leader, and only the brokers still reach this one.
+#[test]
+fn leader_that_is_cut_off_sends_brokers_to_the_next_epoch() {
+    let mut leader = replica(epoch(4));
+    leader.lead();
+    leader.until(Role::Prospective);
+    assert_eq!(told(&mut leader, BROKER), (-1, 6));
+    assert_eq!(told(&mut leader, 3), (-1, 5), "it must not disturb a leader of that epoch");
+}
