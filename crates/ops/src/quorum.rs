@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Kafka's default of `controller.quorum.fetch.timeout.ms`.
-const FETCH_TIMEOUT: Duration = Duration::from_secs(2);
+pub const FETCH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A quorum as it was seen at one moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,7 +62,8 @@ impl Replica {
         let has_all =
             self.log_end.zip(high_watermark).is_some_and(|(end, committed)| end >= committed);
         let had_all = self.since_caught_up.is_some_and(|it| it <= within);
-        self.fetched_within(within) && (has_all || had_all)
+        // It fetches twice a second, whatever the timeout is. An older fetch may also be that of a former process.
+        self.fetched_within(within.min(FETCH_TIMEOUT)) && (has_all || had_all)
     }
 }
 
@@ -196,12 +197,8 @@ impl ObservedQuorum {
 
     /// True for the leader, and for a follower that counts for a majority.
     pub fn is_caught_up(&self, replica: &Replica) -> bool {
-        // Kafka does not tell when it has started, so an older fetch may be that of its former process. No JVM restarts that fast.
-        let may_have_restarted = self.program(replica.key.id) == Program::Kafka
-            && !replica.fetched_within(FETCH_TIMEOUT);
         replica.key.id == self.leader_id
             || replica.is_caught_up(self.high_watermark, self.fetch_timeout())
-                && !may_have_restarted
     }
 
     /// The number of committed records that a replica lacks.
@@ -315,7 +312,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn old_fetch_of_kafka_does_not_count_with_a_long_timeout() {
+    fn old_fetch_does_not_count_with_a_long_timeout() {
         let counts = |program, ms_ago| {
             let mut observed = quorum(&[(NodeId(1), Some(0)), (NodeId(2), Some(ms_ago))]);
             let timeout = Setting { value: Some("15000".to_owned()), ..Default::default() };
@@ -325,8 +322,9 @@ pub(crate) mod tests {
             observed.controllers = [1, 2].map(|id| (NodeId(id), controller.clone())).into();
             observed.is_caught_up(&observed.voters[&NodeId(2)])
         };
-        assert!(counts(Program::Kafka, 500) && counts(Program::Quorate, 9_000));
-        assert!(!counts(Program::Kafka, 9_000));
+        for program in [Program::Kafka, Program::Quorate] {
+            assert!(counts(program, 500) && !counts(program, 9_000));
+        }
     }
 
     #[test]

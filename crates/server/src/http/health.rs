@@ -5,13 +5,14 @@ use crate::driver::meter::CoreView;
 use quorate_base::{NodeId, Now, Offset, ReplicaKey, Time};
 use quorate_config::address::Listener;
 use quorate_ops::Replica;
+use quorate_ops::quorum::FETCH_TIMEOUT;
 use quorate_raft::{Endpoint, MissingVote, ReplicaStatus, Role};
 use std::time::Duration;
 
 /// The core thread reports at least every half second. After this time without a report it is stuck.
 pub const CORE_STUCK: Duration = Duration::from_secs(10);
 /// If a sync takes longer than this, the node reports that it is not ready.
-const DISK_STUCK: Duration = Duration::from_secs(10);
+pub const DISK_STUCK: Duration = Duration::from_secs(10);
 
 /// The inputs of the health checks.
 #[derive(Clone, Copy)]
@@ -228,7 +229,7 @@ fn standby(view: &CoreView, member: &ReplicaStatus, node_id: NodeId, now: Now) -
 /// their leader's disk, so nothing else shows that it hangs.
 fn stalled_append(view: &CoreView, now: Now) -> Option<Duration> {
     let waited = view.unsynced_since.map(|it| now.time.since(it));
-    waited.filter(|it| *it > view.node.quorum.fetch_timeout)
+    waited.filter(|it| *it > view.node.quorum.fetch_timeout.min(FETCH_TIMEOUT))
 }
 
 /// How long a write has waited, if the disk seems to hang. `saving_since` is when the node began to save its committed offset. That
