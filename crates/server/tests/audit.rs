@@ -28,7 +28,9 @@ fn start(dir: &Path) -> TestEdge {
         routine: true,
     };
     let audit = Audit::start(&config, NodeId(1), dir, true, Arc::default()).expect("a thread");
-    TestEdge::start_audited(limits(), Security::none(), Addresses::new(), audit)
+    let mut limits = limits();
+    limits.queued_max_bytes = 16 << 20;
+    TestEdge::start_audited(limits, Security::none(), Addresses::new(), audit)
 }
 
 #[test]
@@ -89,4 +91,26 @@ fn summary_of_a_small_request_counts_with_it() {
     client.send(&CreateTopicsRequest { topics, ..Default::default() }.into(), 7, 1);
     edge.wait_until("it waits for the core", || edge.waiting_requests() == 2);
     assert!(edge.parsed_bytes() > 35_000, "{}", edge.parsed_bytes());
+}
+
+/// The largest request that can be parsed leaves no memory for its summary in the audit log.
+#[test]
+fn forwarded_request_at_the_limit_of_the_memory_gets_a_response() {
+    let dir = tempfile::tempdir().unwrap();
+    let edge = start(dir.path());
+    let mut broker = edge.client();
+    let named = CreatableTopic { name: "x".repeat(30_000).into(), ..Default::default() };
+    let (mut fits, mut too_many) = (1, 80_000);
+    while too_many - fits > 10 {
+        let count = usize::midpoint(fits, too_many);
+        let mut topics = vec![named.clone(); 3];
+        topics.resize(count, CreatableTopic::default());
+        let request = CreateTopicsRequest { topics, ..Default::default() }.into();
+        broker.send(&crate::listener::envelope(&request, 7), 0, 1);
+        match broker.receive(ApiKey::Envelope, 0).1.error_codes()[0] {
+            0 => fits = count,
+            _ => too_many = count,
+        }
+    }
+    assert!(fits > 1 && too_many < 80_000, "the limit is between {fits} and {too_many}");
 }

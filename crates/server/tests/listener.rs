@@ -217,7 +217,7 @@ fn flood_from_the_machine_of_a_node_closes_no_other_client() {
     assert_eq!(administrator.receive(ApiKey::Fetch, 17).0, 1);
 }
 
-fn envelope(inner: &AnyRequest, version: i16) -> AnyRequest {
+pub fn envelope(inner: &AnyRequest, version: i16) -> AnyRequest {
     AnyRequest::Envelope(EnvelopeRequest {
         request_data: encode_request(inner, version, 5, Some("inner".into())).unwrap(),
         request_principal: Some(Principal::anonymous().encode().unwrap()),

@@ -391,13 +391,14 @@ impl Connection {
         let large = &self.context.clone().large;
         let memory_max = self.free_for_parsing(bytes);
         let unwrap = || envelope::unwrap(&request, context, memory_max());
-        let response = match large.run(&client, bytes, unwrap).await {
-            Ok(mut inner) => {
-                self.context.members.check_sender(&mut inner.context);
-                self.count_parsed(inner.memory)?;
-                let response = self.ask(&inner.frame, inner.context, inner.request).await?;
+        let answered = match large.run(&client, bytes, unwrap).await {
+            Ok(inner) => self.ask_forwarded(inner).await?,
+            Err(refusal) => Err(refusal),
+        };
+        let response = match answered {
+            Ok((frame, response)) => {
                 let bytes = bytes.max(listed_bytes(&response));
-                large.encode(&client, bytes, || envelope::wrap(&inner.frame, &response)).await
+                large.encode(&client, bytes, || envelope::wrap(&frame, &response)).await
             }
             Err((error, why)) => {
                 let from = self.from;
@@ -408,6 +409,25 @@ impl Connection {
             }
         };
         Ok(AnyResponse::Envelope(response))
+    }
+
+    /// Returns the frame of the request with its response, or a refusal like that of [`envelope::unwrap`]. A lack of memory does not close
+    /// the connection: the broker would repeat the request for a minute, and forward no other.
+    async fn ask_forwarded(
+        &mut self,
+        mut inner: envelope::ForwardedRequest,
+    ) -> Result<Result<(RequestFrame, AnyResponse), (ErrorCode, String)>, CloseReason> {
+        self.context.members.check_sender(&mut inner.context);
+        let response = match self.count_parsed(inner.memory) {
+            Ok(()) => self.ask(&inner.frame, inner.context, inner.request).await,
+            Err(error) => Err(error.into()),
+        };
+        match response {
+            Err(CloseReason::Frame(why @ FrameError::Memory)) => {
+                Ok(Err((ErrorCode::UnsupportedVersion, why.to_string())))
+            }
+            response => Ok(Ok((inner.frame, response?))),
+        }
     }
 
     /// Sends a request to the core thread. `frame` is the frame of the request itself, not of an envelope around it.
