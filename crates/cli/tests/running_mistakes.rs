@@ -119,7 +119,9 @@ fn template(growth: Growth) -> Node {
     drop(server);
     copy(&other.dir(), &place("other"));
 
-    node.start().await_active();
+    let server = node.start();
+    server.await_active();
+    stop(server);
     copy(&node.dir(), &place("old"));
     let server = node.start_with(&growth.settings());
     server.await_active();
@@ -161,6 +163,8 @@ fn check(template: &Node, case: Case) -> Result<(), String> {
     server.await_active();
     let mut changes = vec!["before-start", change(&server, "before-mistake").unwrap()];
     server.freeze();
+    // Snapshots are read-only, except for root.
+    assert!(shell(&node, "chmod -R u+w ."));
     assert!(shell(&node, case.take_away) && shell(&node, case.put_in_place), "{case:?}");
     server.signal("CONT");
     changes.extend(case.is_used_afterwards.then(|| change(&server, "after-mistake")).flatten());
@@ -169,7 +173,8 @@ fn check(template: &Node, case: Case) -> Result<(), String> {
     let fault = |what: String| Err(format!("{what}. It ended with {code:?}:\n{log}"));
 
     let next = lost_by_start(&node, &changes);
-    let is_on_a_disk = |it: &&str| shell(&node, &format!("grep -rq {it} ."));
+    let is_on_a_disk =
+        |it: &&str| shell(&node, &format!("grep -rq --exclude=quorate-audit* {it} ."));
     if let Some(lost) = changes.iter().find(|it| !is_on_a_disk(it)) {
         return fault(format!("No file has {lost}"));
     }

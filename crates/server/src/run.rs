@@ -552,9 +552,9 @@ impl Server {
             return exit::FAILED;
         };
         match (ended, synced, written) {
-            (Ok(end), Ok(is_closed), Ok(())) => {
+            (Ok(end), Ok(is_intact), Ok(())) => {
                 let exit_code = match end.exit_code {
-                    exit::DONE if !is_closed => exit::FAILED,
+                    exit::DONE if !is_intact => exit::FAILED,
                     exit::DONE => signals.exit_code(),
                     other => other,
                 };

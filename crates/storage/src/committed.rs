@@ -129,7 +129,7 @@ impl CommittedStore {
         const EACCES: i32 = 13;
         // A folder is synced through a descriptor for reading.
         let folder = file.parent().unwrap_or(file);
-        self.disk.list(folder).at("list", folder)?;
+        self.disk.open_read(folder).at("open", folder)?;
         for (path, is_written) in [(file, false), (&with_suffix(file, ".tmp"), true)] {
             match self.disk.open_write(path) {
                 Err(it) if it.kind() == ErrorKind::NotFound => {}

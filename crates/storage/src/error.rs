@@ -178,7 +178,8 @@ pub enum StorageError {
     #[error(
         "the files in {} were replaced while this node ran, perhaps by an old copy. The node saved its own as {}. They may be the last \
          copy of acknowledged changes, so it does not start without them. To use them, rename each to its name without .saved. Only \
-         if the other files are the right ones, move them out of that directory", dir.display(), names.join(", ")
+         if the other files are the right ones, move them out of that directory. If no other controller has their records, you then need \
+         `quorate recover`", dir.display(), names.join(", ")
     )]
     SavedFiles {
         /// The directory of the log.
@@ -190,7 +191,7 @@ pub enum StorageError {
     #[error(
         "an older log was put here while this node ran. If it had room, it kept its own as {0}.*. That may be the last copy of acknowledged \
          changes. To use it, see \"An older log has taken its place\" in docs/guide/recover.md. Only if the older log is the right one, \
-         delete {0}", note.display()
+         delete {0}. If no other controller has the newer records, you then need `quorate recover`", note.display()
     )]
     DisplacedLog {
         /// The file that prevents a start.
@@ -306,7 +307,7 @@ pub enum StorageError {
     /// The directory of a running node was formatted, restored or exchanged.
     #[error(
         "{} belongs to another log, which has taken the place of this one. To keep this process's records, move __cluster_metadata-0, \
-         meta.properties and quorate.* to another directory. To use the other log, stop this process",
+         meta.properties and quorate.* to another directory, and create an empty __cluster_metadata-0. To use the other log, stop this process",
         file.display()
     )]
     OtherLogInPlace {

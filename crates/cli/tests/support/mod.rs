@@ -17,6 +17,7 @@ use quorate_testkit::SimulatedBroker;
 use std::io::{BufRead, BufReader, Read};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
+use std::sync::mpsc;
 use tempfile::TempDir;
 
 /// The output of a run of the binary.
@@ -277,8 +278,14 @@ impl Server {
         assert!(matches!(status, WaitStatus::Stopped(..)), "{status:?}");
     }
 
-    /// Reads its log up to such a line, or until it ends.
+    /// Reads its log up to such a line, or until it ends. It is killed at the deadline.
     pub fn log_until(&mut self, is_last: impl Fn(&str) -> bool) -> String {
+        let ((_reading, ended), pid) = (mpsc::channel::<()>(), self.pid().to_string());
+        std::thread::spawn(move || {
+            if ended.recv_timeout(DEADLINE) == Err(mpsc::RecvTimeoutError::Timeout) {
+                let _ = Command::new("kill").args(["-KILL", &pid]).status();
+            }
+        });
         let mut read = Vec::new();
         for line in BufReader::new(self.child.stderr.as_mut().expect("a pipe")).lines() {
             if is_last(read.push_mut(line.expect("text"))) {

@@ -13,6 +13,7 @@ use super::snapshots::SnapshotThread;
 use super::source::LogSource;
 use super::timeout_turns::TimeoutTurns;
 use super::votes::{VoteThread, VotesGone};
+use crate::http::health::DISK_STUCK;
 use crate::net::frame::FrameMemory;
 use crate::net::large::SMALL_BYTES;
 use crate::net::peer::Peers;
@@ -101,8 +102,17 @@ pub fn run(config: NodeConfig, recovered: Recovered, tools: CoreTools) -> NodeEx
     let meter = Meter::new(tools.telemetry.clone(), tools.views.clone());
     let (replies, writings) = (HashMap::new(), PendingWrites::default());
     let (ending, last_run) = (None, tools.clock.time());
-    let mut core =
-        Core { node, tools, replies, writings, ending, meter, was_caught_up: false, last_run };
+    let mut core = Core {
+        node,
+        tools,
+        replies,
+        writings,
+        ending,
+        meter,
+        was_caught_up: false,
+        last_run,
+        can_save_vote: true,
+    };
     let ended = core.execute(&mut actions);
     let end = ended.unwrap_or_else(|| core.run_loop(&mut actions));
     core.tools.disk.close(core.node.memory_copy());
@@ -128,6 +138,8 @@ struct Core {
     was_caught_up: bool,
     /// The last result of [`Core::now`].
     last_run: Time,
+    /// What the node was last told about its disk.
+    can_save_vote: bool,
 }
 
 /// The node is transferring its leadership. It stops at this deadline, even if the transfer fails.
@@ -154,6 +166,7 @@ impl Core {
             };
             let woke = Instant::now();
             self.now(actions);
+            self.tell_state_of_disk(woke, actions);
             if let Some(end) = self.execute(actions) {
                 return end;
             }
@@ -254,6 +267,16 @@ impl Core {
             self.node.step(now, Event::WasPaused { length }, actions);
         }
         now
+    }
+
+    /// Tells the node when its disk begins or ends to fail or to hang. The thread that checks it could not report a hang.
+    fn tell_state_of_disk(&mut self, at: Instant, actions: &mut Vec<Action>) {
+        let (telemetry, now) = (&self.tools.telemetry, self.tools.clock.time_at(at));
+        let hangs = telemetry.saving_since.borrow().is_some_and(|it| now.since(it) > DISK_STUCK);
+        let can_save_vote = !hangs && telemetry.unwritable.borrow().is_none();
+        if std::mem::replace(&mut self.can_save_vote, can_save_vote) != can_save_vote {
+            self.step(Event::DiskChecked { can_save_vote }, actions);
+        }
     }
 
     /// How late a timeout is.

@@ -69,7 +69,7 @@ impl Drop for EndOfQueue<'_> {
 
 impl DiskThread {
     /// Starts the thread. It ends with [`DiskThread::close`], or after a failure, which it reports. It returns whether it has found its
-    /// files in place, and closed them.
+    /// files in place.
     pub fn start(
         log: LogWriter,
         committed: CommittedStore,
@@ -77,14 +77,18 @@ impl DiskThread {
         telemetry: Arc<Telemetry>,
     ) -> std::io::Result<(DiskThread, JoinHandle<bool>)> {
         let (jobs, queue) = channel();
-        let mut marks = MarkThread::start(committed, core.clone(), telemetry.clone())?;
+        let mut marks = MarkThread::start(committed, telemetry.clone())?;
         let reads = ReadAheadThread::start(log.read_ahead())?;
         let handle = DiskThread { jobs, generation: Arc::default(), telemetry: telemetry.clone() };
         let thread =
             std::thread::Builder::new().name("quorate-disk".to_owned()).spawn(move || {
                 let _guard = FailIfPanicking { core: core.clone(), thread: "disk" };
                 let _no_waiting = EndOfQueue(&telemetry);
-                run(log, reads, &mut marks, &queue, &core, &telemetry)
+                let is_intact = run(log, reads, &mut marks, &queue, &core, &telemetry);
+                if !is_intact {
+                    marks.replace_old_copy();
+                }
+                is_intact
             })?;
         Ok((handle, thread))
     }
@@ -183,22 +187,23 @@ fn run(
     };
     // The process may be killed while it waits for the operator.
     telemetry.hold_last_copy(true);
-    marks.put_back();
+    marks.replace_old_copy();
     rescue(&mut log, copy.as_deref(), telemetry);
     false
 }
 
 /// Closes the log after its last check, and returns whether the next start finds it as this process has left it.
 fn close(log: LogWriter, checked: Result<(), StorageError>) -> bool {
-    let is_mixed = checked.is_ok() && log.added_file_of_other_log().is_some();
+    let is_in_place = checked.is_ok();
+    let is_mixed = is_in_place && log.added_file_of_other_log().is_some();
     if let Some(why) = is_mixed.then(|| log.find_foreign_file()).flatten() {
         tracing::error!("the log directory has a file of another log: {why}");
     }
-    let closed = checked.and_then(|()| log.close());
-    if let Err(error) = &closed {
+    // The next start needs nothing that only this writes.
+    if let Err(error) = checked.and_then(|()| log.close()) {
         tracing::error!("the metadata log cannot be closed: {error}");
     }
-    closed.is_ok() && !is_mixed
+    is_in_place && !is_mixed
 }
 
 /// Waits until the node has stopped. Meanwhile nothing is appended, so the node acknowledges nothing.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-/// With Kafka's defaults, the followers replace a leader that has not responded for so long.
+/// With Kafka's defaults, the others can replace a leader within this time.
 const REPLACED_AFTER: Duration = Duration::from_secs(2);
 
 /// One wait of the core thread. It ends when this value is dropped.
@@ -40,9 +40,8 @@ impl<'a> DiskWait<'a> {
             (view.is_active, view.raft.leader) = (false, leader);
             true
         });
-        let raft = self.node.raft();
         let is_late = self.tools.clock.time().since(self.since) >= REPLACED_AFTER;
-        if is_late && raft.voters().len() > 1 && (leader.is_none() || raft.is_leader()) {
+        if is_late && self.node.raft().voters().len() > 1 {
             self.tools.telemetry.cannot_name_leader.store(true, Relaxed);
         }
     }

@@ -3,10 +3,8 @@
 //!
 //! It also checks that a vote could be saved, even while there is no new mark.
 
-use super::queue::CoreQueue;
 use crate::telemetry::Telemetry;
 use quorate_base::CommittedMark;
-use quorate_node::Event;
 use quorate_storage::CommittedStore;
 use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
@@ -17,8 +15,10 @@ const IDLE_CHECK: Duration = Duration::from_secs(1);
 
 enum Job {
     Save(CommittedMark),
-    /// Saves the last mark again if its file was deleted, or if an old copy has replaced it.
+    /// Saves the last mark again if its file was deleted.
     PutBack,
+    /// The same, but also if an old copy has replaced it.
+    ReplaceOldCopy,
     /// Dropped when all earlier marks are saved.
     Flush(Sender<()>),
 }
@@ -32,13 +32,12 @@ pub(super) struct MarkThread {
 impl MarkThread {
     pub(super) fn start(
         store: CommittedStore,
-        core: CoreQueue,
         telemetry: Arc<Telemetry>,
     ) -> std::io::Result<MarkThread> {
         let (mut newest, mut is_saved) = (store.load().ok().flatten(), true);
-        MarkThread::start_with(move |mark, puts_back| {
+        MarkThread::start_with(move |mark, reads| {
             // The old mark would let a leader truncate the records that this process has just saved.
-            let is_old = puts_back && newest.as_ref().is_some_and(|it| store.is_older_than(it));
+            let is_old = reads && newest.as_ref().is_some_and(|it| store.is_older_than(it));
             if telemetry.holds_last_copy() && !is_old {
                 (newest, is_saved) = (mark.or(newest.take()), false);
                 return;
@@ -53,9 +52,6 @@ impl MarkThread {
                 saved.and_then(|()| store.check_writable()).err().map(|it| it.to_string());
             telemetry.saving_since.send_replace(None);
             let before = telemetry.unwritable.send_replace(failure.clone());
-            if failure.is_some() != before.is_some() {
-                core.tell(Event::DiskChecked { can_save_vote: failure.is_none() });
-            }
             if let Some(error) = failure.filter(|it| Some(it) != before.as_ref()) {
                 tracing::warn!(
                     "this controller could not save a vote or its committed offset: {error}. Check its disk, the owner of its \
@@ -82,16 +78,18 @@ impl MarkThread {
                     }
                     Err(RecvTimeoutError::Disconnected) => return,
                 };
-                let (mut newest, mut puts_back, mut waiting) = (None, false, Vec::new());
+                let (mut newest, mut waiting) = (None, Vec::new());
+                let (mut puts_back, mut reads) = (false, false);
                 for job in std::iter::once(first).chain(queue.try_iter()) {
                     match job {
                         Job::Save(mark) => newest = Some(mark),
                         Job::PutBack => puts_back = true,
+                        Job::ReplaceOldCopy => reads = true,
                         Job::Flush(done) => waiting.push(done),
                     }
                 }
-                if newest.is_some() || puts_back {
-                    save(newest, puts_back);
+                if newest.is_some() || puts_back || reads {
+                    save(newest, reads);
                 }
             }
         })?;
@@ -111,10 +109,10 @@ impl MarkThread {
         }
     }
 
-    /// Makes sure that the file has the last mark, and waits for that. It reads the file, so call it only when the node has stopped.
-    pub(super) fn put_back(&self) {
-        let _ = self.jobs.send(Job::PutBack);
-        self.flush();
+    /// Saves the last mark again if an old copy has replaced it. That needs a read, which may hang. So this does not wait, and is only
+    /// for a node that has stopped because of its files.
+    pub(super) fn replace_old_copy(&self) {
+        let _ = self.jobs.send(Job::ReplaceOldCopy);
     }
 
     /// Waits until the last mark is saved.
@@ -127,7 +125,8 @@ impl MarkThread {
 
 impl Drop for MarkThread {
     fn drop(&mut self) {
-        self.put_back();
+        let _ = self.jobs.send(Job::PutBack);
+        self.flush();
     }
 }
 
@@ -143,9 +142,7 @@ mod tests {
         let mark = CommittedMark::from(OffsetAndEpoch { offset: 7, epoch: 1 });
         store.save(mark.clone()).unwrap();
         let telemetry = Telemetry::new(crate::driver::clock::Clock::start());
-        let marks =
-            MarkThread::start(store.clone(), crate::driver::queue::core_queue().0, telemetry)
-                .unwrap();
+        let marks = MarkThread::start(store.clone(), telemetry).unwrap();
         std::fs::remove_file(store.path()).unwrap();
         drop(marks);
         assert_eq!(store.load().unwrap(), Some(mark));
