@@ -166,9 +166,16 @@ impl Side {
     }
 }
 
+/// Whether the record changes nothing, and only one of the controllers may write it.
 fn is_idle(record: &MetadataRecord, before: &Image, after: &Image) -> bool {
-    let MetadataRecord::BrokerRegistrationChange(it) = record else { return false };
-    before.cluster.broker(NodeId(it.broker_id)) == after.cluster.broker(NodeId(it.broker_id))
+    match record {
+        MetadataRecord::NoOp(_) => true,
+        MetadataRecord::BrokerRegistrationChange(it) => {
+            before.cluster.broker(NodeId(it.broker_id))
+                == after.cluster.broker(NodeId(it.broker_id))
+        }
+        _ => false,
+    }
 }
 
 fn connect(address: &str) -> TestResult<Connection> {
