@@ -115,10 +115,15 @@ fn old_copy_keeps_neither_its_vote_nor_its_commit() {
     let (node, server, old) = with_old_copy();
     let epochs = || ["quorate.vote", "quorate.committed"].map(|it| epoch_in(&node.dir().join(it)));
     wait_for("it has saved a commit of its third start", || (epochs() == [3, 3]).then_some(()));
-    server.freeze();
-    fs::remove_dir_all(node.dir()).and_then(|()| fs::rename(old, node.dir())).expect("moved");
-    assert_eq!(epochs(), [1, 1]);
-    server.signal("CONT");
+    // By the second time, the node has stopped, and no new commit can replace the file.
+    for _ in 0..2 {
+        server.freeze();
+        fs::remove_dir_all(node.dir()).expect("deleted");
+        copy(&old, &node.dir());
+        assert_eq!(epochs(), [1, 1]);
+        server.signal("CONT");
+        wait_for("it waits", || node.dir().join("quorate.displaced").exists().then_some(()));
+    }
     server.signal("TERM");
     let (_, output) = server.end();
     assert_eq!(epochs(), [3, 3], "{output}");
