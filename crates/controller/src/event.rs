@@ -34,6 +34,11 @@ pub enum Event {
         /// The epoch it leads in.
         epoch: Epoch,
     },
+    /// This node has replaced a leader before the fetch timeout was over. Comes right after [`Event::Activated`].
+    TookOverEarly {
+        /// The end of that timeout.
+        timeout_at: Time,
+    },
     /// This node does not lead any more.
     Deactivated,
     /// Everything before `end_offset`, the end of an append, is committed.

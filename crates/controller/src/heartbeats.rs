@@ -20,6 +20,8 @@ pub struct Heartbeats {
     contacts: BTreeMap<(NodeId, i64), Time>,
     /// The same, oldest first.
     by_age: BTreeSet<(Time, (NodeId, i64))>,
+    /// No session ends as if it had begun before this time.
+    counted_from: Time,
     /// Brokers that wait for the controller. Their sessions do not end.
     paused: BTreeSet<NodeId>,
     states: BTreeMap<NodeId, BrokerHeartbeatState>,
@@ -49,6 +51,7 @@ impl Heartbeats {
             session_timeout,
             contacts: BTreeMap::new(),
             by_age: BTreeSet::new(),
+            counted_from: Time::ZERO,
             paused: BTreeSet::new(),
             states: BTreeMap::new(),
             successors: BTreeMap::new(),
@@ -83,6 +86,7 @@ impl Heartbeats {
     pub fn deactivate(&mut self, cluster: &Cluster) {
         self.contacts.clear();
         self.by_age.clear();
+        self.counted_from = Time::ZERO;
         self.paused.clear();
         self.successors.clear();
         self.states.retain(|id, _| cluster.broker(*id).is_some());
@@ -122,6 +126,17 @@ impl Heartbeats {
     pub(crate) fn extend_all(&mut self, by: Duration, now: Time) {
         self.contacts.values_mut().for_each(|it| *it = now.min(*it + by));
         self.by_age = self.contacts.iter().map(|(key, at)| (*at, *key)).collect();
+    }
+
+    /// No broker is fenced for its silence until a session after this time. Brokers wait for their own fetch timeout before they
+    /// look for a new leader, and a leader that is cut off keeps them even longer. A fast failover must not use up their time.
+    pub(crate) fn count_from(&mut self, at: Time) {
+        self.counted_from = at;
+    }
+
+    /// When the session ends that has its last contact at this time.
+    pub(crate) fn session_end(&self, contact: Time) -> Time {
+        contact.max(self.counted_from) + self.session_timeout
     }
 
     /// The broker waits for the controller, so it is not fenced until [`Heartbeats::resume`].
@@ -179,9 +194,7 @@ impl Heartbeats {
 
     /// True if this broker id and epoch had contact within the session timeout.
     pub fn has_valid_session(&self, now: Time, broker: NodeId, epoch: i64) -> bool {
-        self.contacts
-            .get(&(broker, epoch))
-            .is_some_and(|contact| now.since(*contact) < self.session_timeout)
+        self.last_contact(broker, epoch).is_some_and(|contact| now < self.session_end(contact))
     }
 
     /// Another process wants the id of this registered broker, and has to wait for the end of its session.
@@ -214,7 +227,7 @@ impl Heartbeats {
     /// separate batch.
     pub fn take_expired(&mut self, now: Time) -> Option<(NodeId, i64)> {
         let (contact, key) = self.earliest()?;
-        if now.since(contact) < self.session_timeout {
+        if now < self.session_end(contact) {
             return None;
         }
         self.end_session(key.0, key.1);
@@ -223,7 +236,7 @@ impl Heartbeats {
 
     /// When the next session ends.
     pub fn next_expiry(&self) -> Option<Time> {
-        self.earliest().map(|(contact, _)| contact + self.session_timeout)
+        self.earliest().map(|(contact, _)| self.session_end(contact))
     }
 
     fn earliest(&self) -> Option<(Time, (NodeId, i64))> {

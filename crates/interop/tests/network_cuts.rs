@@ -167,6 +167,36 @@ fn a_broker_that_sees_only_the_old_leader_finds_the_new_one_when_it_can() -> Tes
     })
 }
 
+/// The others elect a leader within a second. The old one keeps the broker for 12 s, which is more than a session. Then it must send the
+/// broker away: one of Kafka 4.3 does not leave by itself.
+#[test]
+fn a_leader_that_is_cut_off_from_the_voters_gets_no_broker_fenced() -> TestResult<()> {
+    let Some(mut net) = Net::new()? else { return Ok(()) };
+    net.add_host(CLIENT)?;
+    let broker_place = net.add_host(BROKER)?;
+    let places = places(&mut net, 3)?;
+    net.inside(CLIENT, || {
+        let mut quorum = voters("cut-kept-broker", places)
+            .property("controller.quorum.fetch.timeout.ms", "8000")
+            .broker(KafkaVersion::V4_3_0)
+            .broker_place(broker_place)
+            .start()?;
+        let servers: Vec<String> = quorum.brokers.values().map(Node::address).collect();
+        let creates = TopicCreator::start("kept", servers, Duration::from_secs(2));
+        creates.await_more(5)?;
+        let (leader, _) = quorum.await_leader()?;
+        let others = Vec::from_iter(quorum.controllers.keys().copied().filter(|id| *id != leader));
+        others.iter().try_for_each(|id| net.cut(&host(leader), &host(*id)))?;
+        quorum.await_leader_where("another leads", |id, _| id != leader)?;
+        creates.await_more(5)?;
+        creates.stop();
+        let fenced = quorum.compare_logs_of(&others)?.fenced()?;
+        ensure!(fenced.is_empty(), "the new leader has fenced {fenced:?}");
+        net.heal_all()?;
+        quorum.finish()
+    })
+}
+
 /// Controllers resolve the names of other controllers again at each connection attempt. All three change their
 /// addresses, one after the other, without restarts.
 #[test]

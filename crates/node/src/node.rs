@@ -479,6 +479,9 @@ impl Node {
         if ready {
             self.leading = Some(LeadershipState { active: true, ..leading });
             self.step_controller(now, ControllerEvent::Activated { epoch: leading.epoch });
+            if let Some(timeout_at) = self.raft.suspected_before().filter(|it| *it > now.time) {
+                self.step_controller(now, ControllerEvent::TookOverEarly { timeout_at });
+            }
             self.role_changed(out);
         }
         ready

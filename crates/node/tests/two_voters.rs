@@ -1,6 +1,7 @@
 //! One of two voters; the test plays the other one.
 
 mod busy_leader;
+mod early_takeover;
 
 use quorate_base::{NodeId, Now, Offset, OffsetAndEpoch, ReplicaKey, Time, Uuid};
 use quorate_controller::{AuthorizerConfig, OwnLogin, Principal, RequestContext};
@@ -112,6 +113,27 @@ impl Pair {
             let result = Ok(AnyResponse::BeginQuorumEpoch(response));
             self.node.step(self.now, Event::PeerAnswered { rpc, result }, &mut self.actions);
         }
+    }
+
+    /// Voter 2 says that it leads.
+    fn follow(&mut self, leader_epoch: i32) {
+        self.ask(
+            1,
+            ControllerRequest::BeginQuorumEpoch(BeginQuorumEpochRequest {
+                cluster_id: Some(CLUSTER.into()),
+                voter_id: 1,
+                topics: vec![begin::TopicData {
+                    topic_name: "__cluster_metadata".into(),
+                    partitions: vec![begin::PartitionData {
+                        leader_id: 2,
+                        leader_epoch,
+                        ..Default::default()
+                    }],
+                    ..Default::default()
+                }],
+                ..Default::default()
+            }),
+        );
     }
 
     fn log_end(&self) -> Offset {
@@ -475,23 +497,7 @@ fn incomplete_acls_are_not_used() {
         ..Default::default()
     });
     let mut pair = Pair::start(config);
-    pair.ask(
-        1,
-        ControllerRequest::BeginQuorumEpoch(BeginQuorumEpochRequest {
-            cluster_id: Some(CLUSTER.into()),
-            voter_id: 1,
-            topics: vec![begin::TopicData {
-                topic_name: "__cluster_metadata".into(),
-                partitions: vec![begin::PartitionData {
-                    leader_id: 2,
-                    leader_epoch: 1,
-                    ..Default::default()
-                }],
-                ..Default::default()
-            }],
-            ..Default::default()
-        }),
-    );
+    pair.follow(1);
     let asked = pair.actions.iter().find_map(|action| match action {
         Action::Send { rpc, request: AnyRequest::DescribeQuorum(_), .. } => Some(*rpc),
         _ => None,

@@ -46,6 +46,8 @@ pub struct Raft {
     /// The leader that this replica has given up, until it responds or another one leads. No election waits for its
     /// vote.
     pub(crate) suspected_leader: Option<NodeId>,
+    /// The end of the fetch timeout, when this replica last suspected a leader before that.
+    pub(crate) suspected_before: Option<Time>,
     pub(crate) epoch_check: crate::epoch_limit::EpochCheck,
     /// The leader is not suspected again before this time.
     pub(crate) no_suspicion_until: Time,
@@ -190,6 +192,7 @@ impl Raft {
             failed_elections: 0,
             suspected_leader: None,
             epoch_check,
+            suspected_before: None,
             no_suspicion_until: now.time,
             discovery_turn: 0,
             installing: None,
@@ -491,6 +494,12 @@ impl Raft {
     /// All records below are committed; `None` until this is known.
     pub fn high_watermark(&self) -> Option<Offset> {
         self.high_watermark
+    }
+
+    /// When Kafka would have given up the last leader that this replica suspected early. `None` if that leader had resigned, or
+    /// had been silent for the whole fetch timeout.
+    pub fn suspected_before(&self) -> Option<Time> {
+        self.suspected_before
     }
 
     /// All records below are committed, as this epoch's leader reports; the local log may not have them yet. `None`

@@ -377,6 +377,7 @@ impl Raft {
         let has_resigned = reason == ElectionReason::LeaderResigned(leader);
         self.become_prospective(cx, (!has_resigned).then_some(leader), reason);
         self.suspected_leader = Some(leader);
+        self.suspected_before = lost_at;
         if let RoleState::Prospective(election) = &mut self.role {
             election.only_suspicion = lost_at.is_some();
             election.fetch_deadline = lost_at;

@@ -40,7 +40,7 @@ impl Controller {
             return;
         };
         // After a controlled shutdown the broker is fenced already, and there is nothing to guess.
-        let session_ends = heard + self.config.settings.broker_session_timeout;
+        let session_ends = self.heartbeats.session_end(heard);
         if !self.heartbeats.is_fenced(broker)
             && self.guesses.add((broker, epoch), step.now.time, session_ends)
         {
