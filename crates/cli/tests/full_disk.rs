@@ -117,6 +117,16 @@ fn preview_of_a_recovery_names_a_read_only_disk() {
     assert!(said.contains("log is on a read-only file system"), "{said}");
 }
 
+const LIMITED_FILES: &str = r#"
+(ulimit -f 8; exec "$0" server "$1"/config) || echo "exit code $?" >&2
+"#;
+
+#[test]
+fn file_beyond_the_limit_of_the_process_is_an_error_with_a_message() {
+    let log = run(LIMITED_FILES);
+    assert!(log.contains("File too large") && log.ends_with("exit code 1\n"), "{log}");
+}
+
 #[test]
 fn start_on_a_full_disk_deletes_history() {
     run(FULL);

@@ -119,6 +119,25 @@ fn view_of_a_stuck_core_thread_is_not_current() {
     assert!(!health::is_current(&signs(20_001)), "another node leads by now");
 }
 
+#[test]
+fn view_of_a_leader_that_waits_for_its_disk_is_not_current() {
+    let is_current = |role, name| {
+        let (view, now) = (view(role, name, at(10_000)), at(20_001));
+        let heartbeat = Some(now.time);
+        health::is_current(&HealthInputs { view: Some(&view), heartbeat, stopping: false, now })
+    };
+    assert!(!is_current(Role::Leader, "leader"));
+    assert!(is_current(Role::Follower, "follower"));
+}
+
+#[test]
+fn append_hangs_after_two_seconds_whatever_the_fetch_timeout_is() {
+    let mut leader = view(Role::Leader, "leader", at(20_000));
+    leader.node.quorum.fetch_timeout = Duration::from_secs(30);
+    leader.unsynced_since = Some(at(17_000).time);
+    assert_eq!(health::hanging_write(Some(&leader), None, leader.at), Some(Duration::from_secs(3)));
+}
+
 /// It fetches and is caught up, but the quorum may lose its majority at the next restart.
 #[test]
 fn observer_that_the_quorum_counts_as_a_voter_is_not_ready() {

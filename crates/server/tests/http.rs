@@ -203,6 +203,14 @@ fn voter_that_its_leader_does_not_count_reports_no_vote() {
     assert_eq!(no_vote(None, Duration::ZERO), None, "a new disk waits only for the other voters");
 }
 
+/// The library that formats it panics if the clock is before 1970.
+#[test]
+fn response_has_no_date() {
+    let http = TestHttp::start(HttpLimits::default(), &[Dialect::Strimzi]);
+    let text = http.raw(b"GET /livez HTTP/1.1\r\nConnection: close\r\n\r\n");
+    assert!(text.contains("200 OK") && !text.contains("Date:"), "{text}");
+}
+
 #[test]
 fn one_connection_serves_several_requests_also_sent_at_once() {
     let http = TestHttp::start(HttpLimits::default(), &[Dialect::Strimzi]);

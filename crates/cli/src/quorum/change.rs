@@ -254,8 +254,10 @@ pub fn check_address(quorum: &Quorum, cluster_id: &str, voter: &NewVoter) -> Res
     let address = host_port(&first.host, first.port);
     let is_other = questions::connect(&address, quorum.options())
         .and_then(|mut it| {
-            let is_other = it.is_other_replica(cluster_id, id, voter.directory_id);
-            Ok(it.is_broker() || is_other.map_err(|it| it.to_string())?)
+            if it.is_broker() {
+                return Ok(true);
+            }
+            it.is_other_replica(cluster_id, id, voter.directory_id).map_err(|it| it.to_string())
         })
         .map_err(|why| format!("node {id} cannot be reached at {address} ({why})"))?;
     if is_other {

@@ -13,7 +13,7 @@ use super::snapshots::SnapshotThread;
 use super::source::LogSource;
 use super::timeout_turns::TimeoutTurns;
 use super::votes::{VoteThread, VotesGone};
-use crate::http::health::DISK_STUCK;
+use crate::http::health::hanging_save;
 use crate::net::frame::FrameMemory;
 use crate::net::large::SMALL_BYTES;
 use crate::net::peer::Peers;
@@ -272,7 +272,7 @@ impl Core {
     /// Tells the node when its disk begins or ends to fail or to hang. The thread that checks it could not report a hang.
     fn tell_state_of_disk(&mut self, at: Instant, actions: &mut Vec<Action>) {
         let (telemetry, now) = (&self.tools.telemetry, self.tools.clock.time_at(at));
-        let hangs = telemetry.saving_since.borrow().is_some_and(|it| now.since(it) > DISK_STUCK);
+        let hangs = hanging_save(*telemetry.saving_since.borrow(), now).is_some();
         let can_save_vote = !hangs && telemetry.unwritable.borrow().is_none();
         if std::mem::replace(&mut self.can_save_vote, can_save_vote) != can_save_vote {
             self.step(Event::DiskChecked { can_save_vote }, actions);

@@ -239,8 +239,12 @@ pub fn hanging_write(
     saving_since: Option<Time>,
     now: Now,
 ) -> Option<Duration> {
-    let saving = saving_since.map(|it| now.time.since(it)).filter(|it| *it > DISK_STUCK);
-    view.and_then(|it| stalled_append(it, now)).or(saving)
+    view.and_then(|it| stalled_append(it, now)).or(hanging_save(saving_since, now.time))
+}
+
+/// The same for the committed offset alone.
+pub(crate) fn hanging_save(saving_since: Option<Time>, now: Time) -> Option<Duration> {
+    saving_since.map(|it| now.since(it)).filter(|it| *it > DISK_STUCK)
 }
 
 /// Whether a node can stop without the loss of the quorum.

@@ -392,7 +392,13 @@ impl Connection {
         let memory_max = self.free_for_parsing(bytes);
         let unwrap = || envelope::unwrap(&request, context, memory_max());
         let answered = match large.run(&client, bytes, unwrap).await {
-            Ok(inner) => self.ask_forwarded(inner).await?,
+            Ok(inner) => match self.ask_forwarded(inner).await {
+                // After a close, the broker would repeat the request for a minute, and forward no other.
+                Err(CloseReason::Frame(why @ FrameError::Memory)) => {
+                    Err((ErrorCode::UnsupportedVersion, why.to_string()))
+                }
+                answered => Ok(answered?),
+            },
             Err(refusal) => Err(refusal),
         };
         let response = match answered {
@@ -411,23 +417,15 @@ impl Connection {
         Ok(AnyResponse::Envelope(response))
     }
 
-    /// Returns the frame of the request with its response, or a refusal like that of [`envelope::unwrap`]. A lack of memory does not close
-    /// the connection: the broker would repeat the request for a minute, and forward no other.
+    /// Returns the frame of the request with its response.
     async fn ask_forwarded(
         &mut self,
         mut inner: envelope::ForwardedRequest,
-    ) -> Result<Result<(RequestFrame, AnyResponse), (ErrorCode, String)>, CloseReason> {
+    ) -> Result<(RequestFrame, AnyResponse), CloseReason> {
         self.context.members.check_sender(&mut inner.context);
-        let response = match self.count_parsed(inner.memory) {
-            Ok(()) => self.ask(&inner.frame, inner.context, inner.request).await,
-            Err(error) => Err(error.into()),
-        };
-        match response {
-            Err(CloseReason::Frame(why @ FrameError::Memory)) => {
-                Ok(Err((ErrorCode::UnsupportedVersion, why.to_string())))
-            }
-            response => Ok(Ok((inner.frame, response?))),
-        }
+        self.count_parsed(inner.memory)?;
+        let response = self.ask(&inner.frame, inner.context, inner.request).await?;
+        Ok((inner.frame, response))
     }
 
     /// Sends a request to the core thread. `frame` is the frame of the request itself, not of an envelope around it.

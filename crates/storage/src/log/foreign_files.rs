@@ -136,16 +136,11 @@ impl LogWriter {
     }
 
     fn stray_file(&self) -> Option<String> {
-        let segments = segments_in(self.disk.as_ref(), &self.dir).ok()?;
         let snapshots = self.snapshots();
         let newest = snapshots.newest().ok()?;
-        let shared = read_lock(&self.shared);
-        let is_own = |base: &i64| shared.segments.iter().any(|it| it.base_offset == *base);
-        let segment = segments.into_iter().find(|it| !is_own(it));
-        let snapshot = newest.filter(|it| it.offset > 0 && !shared.has_end_of(*it));
-        let path = segment
-            .map(|it| self.dir.join(file_name(it)))
-            .or(snapshot.map(|it| snapshots.path(it)))?;
+        let snapshot =
+            newest.filter(|it| it.offset > 0 && !read_lock(&self.shared).has_end_of(*it));
+        let path = self.unknown_segment_from(0).or(snapshot.map(|it| snapshots.path(it)))?;
         Some(format!(
             "{} is not a part of this log. Unless the controller is just installing it as its leader's snapshot, move it to another directory",
             path.display()
