@@ -3,15 +3,16 @@
 
 use crate::authorize::resource_type::CLUSTER;
 use crate::authorize::{
-    CLUSTER_NAME, OPERATION_ALL, WILDCARD_PRINCIPAL, authorize, permission_type, verdict,
+    CLUSTER_NAME, WILDCARD, WILDCARD_PRINCIPAL, authorize, parse_cidr, verdict,
 };
 use crate::{
     AuthorizerConfig, ControllerConfig, Operation, Principal, RaftView, RequestContext, Resource,
 };
+use quorate_base::NodeId;
 use quorate_metadata::{Image, ScramCredential, ScramMechanism};
 use quorate_protocol::{ControllerRequest, MetadataRecord};
 use std::collections::BTreeSet;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 /// How many addresses of one change are checked. Each check goes through all ACLs of the cluster. A change with more is refused.
 const HOSTS_MAX: usize = 100;
@@ -33,6 +34,16 @@ fn logins<'a>(
     config.own_login.iter().chain(raft.users.values().map(|(login, _)| login))
 }
 
+/// The users with which a voter may log in that this node has not heard from: all in `quorate.controller.principals`.
+fn users_of_unseen_voters<'a>(
+    config: &'a ControllerConfig,
+    raft: &RaftView,
+) -> impl Iterator<Item = &'a Principal> {
+    let is_unseen = |id: &NodeId| *id != config.node_id && !raft.users.contains_key(id);
+    let authorizer = config.authorizer.as_ref().filter(|_| raft.voters.iter().any(is_unseen));
+    authorizer.into_iter().flat_map(|it| &it.controllers)
+}
+
 /// Whether a change of ACLs denies a controller's user what the quorum needs, and did not before. Returns the reason, and what
 /// to do.
 pub(crate) fn acls_lock_out(
@@ -42,7 +53,8 @@ pub(crate) fn acls_lock_out(
     after: &Image,
 ) -> Option<String> {
     let authorizer = config.authorizer.as_ref()?;
-    let mut users = BTreeSet::from_iter(logins(config, raft).map(|it| &it.user)).into_iter();
+    let users = logins(config, raft).map(|it| &it.user).chain(users_of_unseen_voters(config, raft));
+    let mut users = BTreeSet::from_iter(users).into_iter();
     let lost = users.find(|user| is_locked_out(authorizer, raft, user, before, after))?;
     let warning = anonymous_warning(lost);
     Some(format!(
@@ -71,7 +83,7 @@ pub fn controllers_are_denied(
         image.acls.applying_to_principals(CLUSTER, CLUSTER_NAME, [WILDCARD_PRINCIPAL, &name]);
     let hosts = acls
         .filter(|it| verdict(it, Operation::ClusterAction) == Some(true))
-        .filter_map(|it| first_address(&it.host));
+        .filter_map(|it| Some(host_range(&it.host)?.0));
     let hosts = Vec::from_iter(hosts.take(HOSTS_MAX + 1));
     if hosts.len() > HOSTS_MAX {
         // One of the others may be allowed, and a wrong guess would make every controller not ready.
@@ -89,11 +101,6 @@ pub fn controllers_are_denied(
             anonymous_warning(user)
         )
     })
-}
-
-/// The address in the host of an ACL, which may be a network.
-fn first_address(host: &str) -> Option<IpAddr> {
-    host.split('/').next()?.parse().ok()
 }
 
 fn is_locked_out(
@@ -115,29 +122,80 @@ fn is_locked_out(
     // is not known here, and may be any that an ACL names.
     let may_be_any =
         addresses.contains(&None) || seen.clone().any(|it| !addresses.contains(&Some(it)));
-    let (user, no_acls) = (login.to_string(), Image::empty());
-    let only_in = |one: &Image, other: &Image, permission: i8| -> Vec<IpAddr> {
-        let principals = [WILDCARD_PRINCIPAL, &user];
-        let acls = one.acls.applying_to_principals(CLUSTER, CLUSTER_NAME, principals);
-        let acls = acls.filter(|it| may_be_any && it.permission_type == permission);
-        let acls = acls.filter(|it| other.acls.get(it.id).is_none());
-        let acls = acls
-            .filter(|it| [OPERATION_ALL, Operation::ClusterAction as i8].contains(&it.operation));
-        acls.filter_map(|it| first_address(&it.host)).take(HOSTS_MAX + 1).collect()
-    };
-    let denied = only_in(after, before, permission_type::DENY);
-    let no_longer_allowed = only_in(before, after, permission_type::ALLOW);
-    // A denied network may contain one of these.
-    let allowed = only_in(before, &no_acls, permission_type::ALLOW);
-    let has_unchecked_hosts = denied.len().max(no_longer_allowed.len()) > HOSTS_MAX
-        || allowed.len() > HOSTS_MAX && !denied.is_empty();
+    let named = if may_be_any { addresses_to_check(login, before, after) } else { BTreeSet::new() };
+    let has_unchecked_hosts = named.len() > 2 * HOSTS_MAX;
     if has_unchecked_hosts {
         return !authorizer.is_super_user(login);
     }
-    let addresses = addresses.iter().flatten().copied().chain(seen);
-    let addresses = addresses.chain(denied).chain(no_longer_allowed).chain(allowed);
+    let addresses = addresses.iter().flatten().copied().chain(seen).chain(named);
     let mut addresses = addresses.chain([IpAddr::V4(Ipv4Addr::UNSPECIFIED)]);
     addresses.any(|it| may_act(before, it) && !may_act(after, it))
+}
+
+/// The addresses at which an ACL's host begins, and those right after its end. The verdict can change only there. If they are many,
+/// only those are returned that the change may deny.
+fn addresses_to_check(login: &Principal, before: &Image, after: &Image) -> BTreeSet<IpAddr> {
+    let user = login.to_string();
+    let (mut borders, mut lost, mut loses_any) = (BTreeSet::new(), Vec::new(), false);
+    // Whether an ACL that only this image has takes a permission away.
+    for (image, other, loses_if_allows) in [(before, after, true), (after, before, false)] {
+        let principals = [WILDCARD_PRINCIPAL, &user];
+        for acl in image.acls.applying_to_principals(CLUSTER, CLUSTER_NAME, principals) {
+            let Some(allows) = verdict(acl, Operation::ClusterAction) else { continue };
+            let is_loss = allows == loses_if_allows && other.acls.get(acl.id).is_none();
+            match host_range(&acl.host) {
+                Some((first, last)) => {
+                    borders.extend([first].into_iter().chain(next_address(last)));
+                    lost.extend(is_loss.then_some(first..=last));
+                }
+                None => loses_any |= is_loss && acl.host.as_str() == WILDCARD,
+            }
+        }
+    }
+    // Without an ACL for the cluster, everyone may be allowed.
+    let is_first = before.acls.applying_to(CLUSTER, CLUSTER_NAME).next().is_none();
+    if borders.len() <= 2 * HOSTS_MAX || loses_any || is_first || lost.len() > HOSTS_MAX {
+        return borders;
+    }
+    lost.into_iter().flat_map(|it| borders.range(it).take(2 * HOSTS_MAX + 1)).copied().collect()
+}
+
+/// The first and the last address of the host of an ACL, which may be a network.
+fn host_range(host: &str) -> Option<(IpAddr, IpAddr)> {
+    let (address, bits) = parse_cidr(host).or_else(|| Some((host.parse().ok()?, u32::MAX)))?;
+    Some(match address {
+        IpAddr::V4(it) => {
+            let rest = Ipv4Addr::from_bits(u32::MAX.unbounded_shr(bits));
+            ((it & !rest).into(), (it | rest).into())
+        }
+        IpAddr::V6(it) => {
+            let rest = Ipv6Addr::from_bits(u128::MAX.unbounded_shr(bits));
+            ((it & !rest).into(), (it | rest).into())
+        }
+    })
+}
+
+fn next_address(address: IpAddr) -> Option<IpAddr> {
+    Some(match address {
+        IpAddr::V4(it) => Ipv4Addr::from_bits(it.to_bits().checked_add(1)?).into(),
+        IpAddr::V6(it) => Ipv6Addr::from_bits(it.to_bits().checked_add(1)?).into(),
+    })
+}
+
+/// Whether a voter that is down may need this SCRAM credential. Returns why it cannot be deleted.
+pub(crate) fn deletion_locks_out(
+    config: &ControllerConfig,
+    raft: &RaftView,
+    user: &str,
+    mechanism: ScramMechanism,
+) -> Option<String> {
+    let is_used = logins(config, raft).any(|it| it.scram == Some(mechanism));
+    (is_used && Principal::user(user).is_among(users_of_unseen_voters(config, raft))).then(|| {
+        format!(
+            "User:{user} is in quorate.controller.principals, and a voter that has not fetched from this leader may log in as that \
+             user. Start all voters first, or take the user out of that list."
+        )
+    })
 }
 
 /// Whether a SCRAM credential is the one with which the controllers log in to each other. Returns why it cannot be changed.

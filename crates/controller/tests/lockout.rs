@@ -1,6 +1,7 @@
 //! No change locks the controllers out of each other: without a leader, nobody could take it back.
 
 use crate::desk::{Desk, name};
+use quorate_base::{NodeId, Prng};
 use quorate_controller::decide::acls::{create_acls, delete_acls};
 use quorate_controller::decide::scram::alter_user_scram_credentials;
 use quorate_controller::{OwnLogin, Principal};
@@ -13,6 +14,7 @@ use quorate_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use quorate_protocol::messages::*;
 use quorate_protocol::records::RegisterControllerRecord;
 use quorate_protocol::records::register_controller_record::ControllerEndpoint;
+use std::collections::BTreeSet;
 
 const CLUSTER: i8 = 4;
 const ANY: i8 = 1;
@@ -56,6 +58,25 @@ fn create(
     (name(result.error_code), text.unwrap_or_default())
 }
 
+fn any_acl() -> DeleteAclsFilter {
+    DeleteAclsFilter {
+        resource_type_filter: CLUSTER,
+        resource_name_filter: None,
+        pattern_type_filter: ANY,
+        host_filter: None,
+        principal_filter: None,
+        operation: ANY,
+        permission_type: ANY,
+        ..Default::default()
+    }
+}
+
+fn delete(desk: &mut Desk, filter: DeleteAclsFilter) -> &'static str {
+    let request = DeleteAclsRequest { filters: vec![filter], ..Default::default() };
+    let (response, _) = desk.decide(|env, draft, _| delete_acls(env, draft, &request));
+    name(response.filter_results[0].error_code)
+}
+
 #[test]
 fn first_acl_on_cluster_does_not_lock_controllers_out() {
     let mut desk = desk(None);
@@ -68,19 +89,7 @@ fn first_acl_on_cluster_does_not_lock_controllers_out() {
 
     // The controllers' right cannot be removed while other ACLs remain.
     let remove = |desk: &mut Desk, principal: Option<&str>| {
-        let filter = DeleteAclsFilter {
-            resource_type_filter: CLUSTER,
-            resource_name_filter: None,
-            pattern_type_filter: ANY,
-            host_filter: None,
-            principal_filter: principal.map(Into::into),
-            operation: ANY,
-            permission_type: ANY,
-            ..Default::default()
-        };
-        let request = DeleteAclsRequest { filters: vec![filter], ..Default::default() };
-        let (response, _) = desk.decide(|env, draft, _| delete_acls(env, draft, &request));
-        name(response.filter_results[0].error_code)
+        delete(desk, DeleteAclsFilter { principal_filter: principal.map(Into::into), ..any_acl() })
     };
     assert_eq!(remove(&mut desk, Some("User:controller")), "INVALID_REQUEST");
     assert_eq!(desk.image.acls.len(), 2);
@@ -195,7 +204,7 @@ fn address_from_which_controllers_call_is_not_denied() {
     let mut desk = with_controller_at("10.0.0.2");
     let seen =
         (OwnLogin { user: Principal::user("controller"), scram: None }, [192, 168, 0, 2].into());
-    desk.users.insert(quorate_base::NodeId(2), seen);
+    desk.users.insert(NodeId(2), seen);
     assert_eq!(allow(&mut desk, "controller", CLUSTER_ACTION).0, "NONE");
     for denied in ["192.168.0.2", "192.168.0.1"] {
         assert_eq!(create(&mut desk, "*", denied, CLUSTER_ACTION, DENY).0, "POLICY_VIOLATION");
@@ -204,8 +213,7 @@ fn address_from_which_controllers_call_is_not_denied() {
 
 #[test]
 fn network_around_an_allowed_address_is_not_denied() {
-    let mut desk = with_controller_at("controller-2");
-    assert_eq!(create(&mut desk, "controller", "0.0.0.0", CLUSTER_ACTION, ALLOW).0, "NONE");
+    let mut desk = with_host_name_and_no_rights();
     assert_eq!(create(&mut desk, "controller", "10.0.0.2", CLUSTER_ACTION, ALLOW).0, "NONE");
     assert_eq!(create(&mut desk, "*", "10.0.0.0/8", CLUSTER_ACTION, DENY).0, "POLICY_VIOLATION");
     assert_eq!(create(&mut desk, "*", "11.0.0.0/8", CLUSTER_ACTION, DENY).0, "NONE");
@@ -213,7 +221,7 @@ fn network_around_an_allowed_address_is_not_denied() {
 
 #[test]
 fn address_after_many_others_is_not_denied() {
-    let mut desk = with_controller_at("controller-2");
+    let mut desk = with_host_name_and_no_rights();
     for number in 0..150 {
         let host = format!("{number}.0.0.{}", number.min(1));
         assert_eq!(create(&mut desk, "controller", &host, CLUSTER_ACTION, ALLOW).0, "NONE");
@@ -222,6 +230,87 @@ fn address_after_many_others_is_not_denied() {
         assert_eq!(create(&mut desk, "*", &network, CLUSTER_ACTION, DENY).0, "POLICY_VIOLATION");
     }
     assert_eq!(create(&mut desk, "*", "7.0.0.0/8", DESCRIBE, DENY).0, "NONE");
+}
+
+/// The leader does not know from which address it calls. The judge tries every address of a small network.
+#[test]
+fn change_is_refused_exactly_if_an_address_loses_its_right() {
+    // The first address, the number of addresses, and the permission.
+    type Acl = (u64, u64, i8);
+    let may_act = |acls: &BTreeSet<Acl>, address: u64| {
+        let has =
+            |wanted| acls.iter().any(|it| it.2 == wanted && (it.0..it.0 + it.1).contains(&address));
+        has(ALLOW) && !has(DENY)
+    };
+    let mut refusals = 0;
+    for seed in 0..200 {
+        let (mut prng, mut desk) = (Prng::new(seed), with_host_name_and_no_rights());
+        let mut acls = BTreeSet::new();
+        for _ in 0..40 {
+            let bits = prng.below(4);
+            let permission = if prng.chance(1, 4) { DENY } else { ALLOW };
+            let acl = (prng.below(8) >> bits << bits, 1 << bits, permission);
+            let host = match bits {
+                0 => format!("10.0.0.{}", acl.0),
+                _ => format!("10.0.0.{}/{}", acl.0, 32 - bits),
+            };
+            let after = &acls ^ &BTreeSet::from([acl]);
+            let code = if acls.contains(&acl) {
+                let host_filter = Some(host.as_str().into());
+                let filter =
+                    DeleteAclsFilter { host_filter, permission_type: permission, ..any_acl() };
+                delete(&mut desk, filter)
+            } else {
+                create(&mut desk, "controller", &host, CLUSTER_ACTION, permission).0
+            };
+            let loses = (0..8).any(|it| may_act(&acls, it) && !may_act(&after, it));
+            assert_eq!(code != "NONE", loses, "seed {seed}: {acl:?} next to {acls:?}");
+            refusals += u32::from(loses);
+            if !loses {
+                acls = after;
+            }
+        }
+    }
+    assert!(refusals > 100, "{refusals}");
+}
+
+/// Each controller has a user of its own, and voter 2 has been down since before this leader's start.
+#[test]
+fn listed_user_is_protected_while_a_voter_is_unseen() {
+    use quorate_protocol::records::UserScramCredentialRecord;
+    let scram = Some(ScramMechanism::Sha256);
+    let mut desk = desk(scram);
+    let listed = ["controller", "second"].map(Principal::user);
+    desk.config.authorizer.as_mut().expect("guarded").controllers = listed.into();
+    for user in ["controller", "second"] {
+        assert_eq!(allow(&mut desk, user, CLUSTER_ACTION).0, "NONE");
+    }
+    desk.apply(UserScramCredentialRecord {
+        name: "second".into(),
+        mechanism: 1,
+        ..Default::default()
+    });
+    let revoke = |desk: &mut Desk| {
+        let deletion =
+            ScramCredentialDeletion { name: "second".into(), mechanism: 1, ..Default::default() };
+        let request =
+            AlterUserScramCredentialsRequest { deletions: vec![deletion], ..Default::default() };
+        let (response, _) =
+            desk.decide(|env, draft, by| alter_user_scram_credentials(env, draft, by, &request));
+        let filter = DeleteAclsFilter { principal_filter: Some("User:second".into()), ..any_acl() };
+        [name(response.results[0].error_code), delete(desk, filter)]
+    };
+    desk.voters = vec![desk.config.node_id, NodeId(2)];
+    assert_eq!(revoke(&mut desk), ["UNACCEPTABLE_CREDENTIAL", "INVALID_REQUEST"]);
+    let login = OwnLogin { user: Principal::user("controller"), scram };
+    desk.users.insert(NodeId(2), (login, [10, 0, 0, 2].into()));
+    assert_eq!(revoke(&mut desk), ["NONE", "NONE"], "no voter has that user");
+}
+
+fn with_host_name_and_no_rights() -> Desk {
+    let mut desk = with_controller_at("controller-2");
+    desk.config.authorizer.as_mut().expect("guarded").allow_everyone_if_no_acl_found = false;
+    desk
 }
 
 fn with_controller_at(host: &str) -> Desk {

@@ -2,7 +2,7 @@
 
 use crate::decide::refusal::{ApiError, code_and_text};
 use crate::impostor::takes_controllers_name;
-use crate::lockout::credential_locks_out;
+use crate::lockout::{credential_locks_out, deletion_locks_out};
 use crate::{Draft, Env, MAX_RECORDS_PER_USER_OP, RequestContext};
 use bytes::Bytes;
 use hmac::{Hmac, KeyInit, Mac};
@@ -137,7 +137,9 @@ fn check_deletion(
             "Attempt to delete a user credential that does not exist",
         ));
     }
-    check_own_credential(env, mechanism, &deletion.name)
+    check_own_credential(env, mechanism, &deletion.name)?;
+    deletion_locks_out(env.config, &env.raft, &deletion.name, mechanism)
+        .map_or(Ok(()), |why| Err(ApiError::new(ErrorCode::UnacceptableCredential, why)))
 }
 
 fn check_own_credential(

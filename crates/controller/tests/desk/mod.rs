@@ -14,6 +14,7 @@ use std::time::Duration;
 pub const NOW_MS: i64 = 1_700_000_000_000;
 
 pub struct Desk {
+    pub voters: Vec<NodeId>,
     /// The users and addresses of the other voters.
     pub users: std::collections::BTreeMap<NodeId, (quorate_controller::OwnLogin, std::net::IpAddr)>,
     pub image: Image,
@@ -29,6 +30,7 @@ impl Desk {
     /// An image at this level of metadata.version, with topic `foo`, broker 7 and controller 1.
     pub fn at(level: i16) -> Desk {
         let mut desk = Desk {
+            voters: vec![NodeId(1)],
             users: Default::default(),
             image: Image::empty(),
             config: ControllerConfig { node_id: NodeId(1), ..ControllerConfig::default() },
@@ -93,7 +95,7 @@ impl Desk {
                 leader: Some(NodeId(1)),
                 epoch: 1,
                 kraft_version: 1,
-                voters: vec![NodeId(1)],
+                voters: self.voters.clone(),
             },
         };
         let mut draft = Draft::new(self.image.clone(), 100);
