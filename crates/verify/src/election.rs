@@ -3,7 +3,7 @@
 
 use crate::old_format;
 use bytes::Bytes;
-use quorate_base::{NodeId, Offset};
+use quorate_base::{NodeId, Offset, OffsetAndEpoch};
 use quorate_protocol::batch::topic_batches;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -68,6 +68,8 @@ pub struct Leaderless {
     pub offline: Vec<NodeId>,
     /// The replicas that could be read.
     pub ends: BTreeMap<NodeId, ReplicaEnd>,
+    /// Where the first batch of a replica begins, and its leader epoch, if that was read.
+    pub first_batches: BTreeMap<NodeId, OffsetAndEpoch>,
     /// Whether a reassignment has not ended.
     pub is_moving: bool,
 }
@@ -100,6 +102,9 @@ pub enum Obstacle {
     Moving(Vec<NodeId>),
     /// The first broker has no records left, but ends after the second one, which has some. Their epochs cannot be compared.
     Undecided(NodeId, NodeId),
+    /// The first broker has the later records. But they may come from a leader that had lost its disk, and the second broker would
+    /// delete the earlier ones.
+    Suspect(NodeId, NodeId),
 }
 
 impl Leaderless {
@@ -124,6 +129,19 @@ impl Leaderless {
             |id: &&NodeId| end(id).is_some_and(|it| it.epoch.is_none() && it.offset > best.offset);
         if let Some(expired) = order.iter().find(is_later) {
             return Err(Obstacle::Undecided(*expired, leader));
+        }
+        // An empty or stale leader has the latest epoch too. Its first record then takes the place of records that others still have.
+        let first_batch = self.first_batches.get(&leader);
+        let is_replaced = |it: &ReplicaEnd| {
+            first_batch
+                .is_some_and(|first| first.offset < it.offset && it.epoch < Some(first.epoch))
+                || lost.contains(&leader) && it.offset > best.offset
+        };
+        let loses = |id: &&NodeId| {
+            !lost.contains(id) && end(id).is_some_and(|it| it.epoch.is_some() && is_replaced(it))
+        };
+        if let Some(other) = order.iter().find(loses) {
+            return Err(Obstacle::Suspect(leader, *other));
         }
         let is_worse = |id: &NodeId| end(id) != Some(best);
         let running = || self.replicas.iter().copied().filter(|id| self.running.contains(id));
@@ -189,6 +207,23 @@ mod tests {
         ] {
             assert_eq!(partition(&ends).election(&[NodeId(1)]), expected, "{ends:?}");
         }
+    }
+
+    #[test]
+    fn records_of_an_empty_leader_do_not_replace_the_last_copy() {
+        let election = |end, first: Option<(Offset, i32)>, lost: &[i32]| {
+            let mut it = partition(&[(Some(2), end), (Some(0), 100)]);
+            let first = first.map(|(offset, epoch)| (NodeId(2), OffsetAndEpoch { offset, epoch }));
+            it.first_batches.extend(first);
+            it.election(&NodeId::list(lost))
+        };
+        let refused = Err(Obstacle::Suspect(NodeId(2), NodeId(3)));
+        assert_eq!(election(3, Some((0, 2)), &[1]), refused);
+        assert_eq!(election(300, Some((0, 2)), &[1]), refused);
+        assert_eq!(election(3, None, &[1, 2]), refused);
+        assert_eq!(election(3, Some((0, 0)), &[1]), elected(2, &[]), "both begin alike");
+        assert_eq!(election(300, Some((100, 2)), &[1]), elected(2, &[]), "the rest has expired");
+        assert_eq!(election(3, Some((0, 2)), &[1, 3]), elected(2, &[]), "the operator has chosen");
     }
 
     #[test]

@@ -79,15 +79,17 @@ impl Cluster {
         self.end(target, id).is_ok()
     }
 
-    /// The replicas of a partition that are not in its ISR.
-    pub fn out_of_sync(&mut self, target: &Target) -> Result<Vec<NodeId>, ClientError> {
+    /// The replicas of a partition that are in its ISR, and the others.
+    pub fn by_sync(&mut self, target: &Target) -> Result<(Vec<NodeId>, Vec<NodeId>), ClientError> {
         let now = self.describe(target)?;
-        Ok(now
-            .replica_nodes
-            .iter()
-            .filter(|it| !now.isr_nodes.contains(it))
-            .map(|it| NodeId(*it))
-            .collect())
+        Ok(NodeId::list(&now.replica_nodes)
+            .into_iter()
+            .partition(|it| now.isr_nodes.contains(&it.0)))
+    }
+
+    /// The brokers that are not fenced.
+    pub fn running(&mut self) -> Result<Vec<NodeId>, ClientError> {
+        Ok(self.admin.metadata(Some(&[]))?.brokers.iter().map(|it| NodeId(it.node_id)).collect())
     }
 
     /// The names of the partitions with a replica on one of these brokers, and without another leader.
@@ -105,8 +107,8 @@ impl Cluster {
 
     /// `None` if the partition has a leader now.
     pub fn compare(&mut self, target: &Target) -> Result<Option<Compared>, Failure> {
-        let brokers = self.admin.metadata(Some(&[]))?.brokers;
-        let runs = |id: &NodeId| brokers.iter().any(|it| it.node_id == id.0);
+        let running = self.running()?;
+        let runs = |id: &NodeId| running.contains(id);
         let (mut ends, mut failures) = (BTreeMap::new(), BTreeMap::new());
         for id in target.replicas.iter().copied().filter(runs) {
             match self.end(target, id) {
@@ -114,9 +116,20 @@ impl Cluster {
                 Err(why) => drop(failures.insert(id, why)),
             }
         }
+        let mut first_batches = BTreeMap::new();
+        let earliest = ends.values().filter_map(|it| it.epoch).min();
+        for (id, end) in ends.clone().into_iter().filter(|(_, it)| it.epoch > earliest) {
+            match self.replicas.first_batch(target, id, end.start.0) {
+                Ok(first) => first_batches.extend(first.map(|it| (id, it))),
+                Err(why) => {
+                    ends.remove(&id);
+                    failures.insert(id, why.to_string());
+                }
+            }
+        }
         // A broker that has returned meanwhile must count as running, or a new order could elect it.
         let is_moving = self.is_moving(target)?;
-        let brokers = self.admin.metadata(Some(&[]))?.brokers;
+        let running = self.running()?;
         let now = self.describe(target)?;
         // A broker with a new disk has an offline replica until it reports the new folder.
         let works = |id: &NodeId| ends.contains_key(id) || !now.offline_replicas.contains(&id.0);
@@ -125,9 +138,10 @@ impl Cluster {
             isr: NodeId::list(&now.isr_nodes),
             elr: NodeId::list(now.eligible_leader_replicas.as_deref().unwrap_or_default()),
             last_known_elr: NodeId::list(now.last_known_elr.as_deref().unwrap_or_default()),
-            running: brokers.iter().map(|it| NodeId(it.node_id)).filter(works).collect(),
+            running: running.into_iter().filter(works).collect(),
             offline: NodeId::list(&now.offline_replicas),
             ends,
+            first_batches,
             is_moving,
         };
         Ok(NodeId::known(now.leader_id).is_none().then_some(Compared { partition, failures }))

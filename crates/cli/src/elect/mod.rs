@@ -10,7 +10,7 @@ use clap::{ArgGroup, Command};
 use cluster::{Cluster, Compared};
 use quorate_base::NodeId;
 use quorate_client::{Options, TopicPartition};
-use quorate_verify::{Election, Obstacle};
+use quorate_verify::{Election, Obstacle, ReplicaEnd};
 use quorate_verify_io::Target;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -89,6 +89,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
              even if their disk returns"
         );
     }
+    warn_of_copies(&mut cluster, &targets, &lost)?;
     warn_of_others(&mut cluster, &targets, &lost)?;
     match blocked {
         0 => Ok(()),
@@ -115,13 +116,55 @@ fn lost_leader_advice(
              a minute, quorate status says why"
         )));
     }
-    let mut others = cluster.out_of_sync(target)?;
+    let (mut followers, mut others) = cluster.by_sync(target)?;
+    followers.retain(|id| *id != leader);
     others.retain(|id| !lost.contains(id));
+    let then = match followers.as_slice() {
+        [] => "Then start those, and repeat this command".to_owned(),
+        // One of them would take over, with a copy of the lost replica.
+        _ => format!(
+            "Broker(s) {} have copied it, and are no better: stop them FIRST, and keep them stopped. Then start the others, and {}",
+            list(&followers),
+            for_this_partition(target, &followers, lost)
+        ),
+    };
     Ok((!others.is_empty()).then(|| format!(
         "broker {leader} runs and leads, although its replica is lost. Stop it BEFORE broker(s) {} start, which would delete what it lacks. \
-         Then start those, and repeat this command. If its replica is complete, leave it out of --lost-brokers",
+         {then}. If its replica is complete, leave it out of --lost-brokers",
         list(&others)
     )))
+}
+
+/// A leader may have copied a lost broker that was started too early. Only a replica that is down could show that.
+fn warn_of_copies(
+    cluster: &mut Cluster,
+    targets: &[Target],
+    lost: &[NodeId],
+) -> Result<(), Failure> {
+    if lost.is_empty() {
+        return Ok(());
+    }
+    let running = cluster.running()?;
+    let is_away = |id: &NodeId| !running.contains(id) && !lost.contains(id);
+    let is_doubtful = |it: &&Target| {
+        it.leader.is_some_and(|id| !lost.contains(&id))
+            && it.replicas.iter().any(|id| lost.contains(id))
+            && it.replicas.iter().any(is_away)
+    };
+    let doubtful = Vec::from_iter(targets.iter().filter(is_doubtful));
+    if let Some(first) = doubtful.first() {
+        let away = BTreeSet::from_iter(
+            doubtful.iter().flat_map(|it| it.replicas.iter().copied()).filter(is_away),
+        );
+        outln!(
+            "WARNING: {} partition(s) with a leader, such as {first}, were not compared with broker(s) {}. If a lost broker has led them since \
+             its loss, their leaders have only its records. Then stop their running replicas BEFORE those brokers start, and add them to \
+             --lost-brokers",
+            doubtful.len(),
+            list(&Vec::from_iter(away))
+        );
+    }
+    Ok(())
 }
 
 /// The next step is to start the lost brokers, and they then lead whatever still waits for them.
@@ -205,6 +248,12 @@ fn text(
     }
     let ends = &compared.partition.ends;
     let best = election.as_ref().ok().and_then(|it| ends.get(&it.leader));
+    let is_longer = |it: &ReplicaEnd| best.is_some_and(|best| it.offset > best.offset);
+    for (id, _) in ends.iter().filter(|(_, it)| is_longer(it)) {
+        text += &format!(
+            "  WARNING: broker {id} then deletes its last records, which a later leader has replaced. To keep them, copy that folder first\n"
+        );
+    }
     if let Some(best) =
         best.filter(|best| ends.values().any(|it| it.epoch.is_some() && it.start > best.start))
     {
@@ -267,6 +316,12 @@ fn advice(target: &Target, obstacle: &Obstacle, lost: &[NodeId]) -> String {
             "broker {expired} is further than broker {other}, but its records have expired or are in remote storage. To elect broker \
              {expired}, {}. To elect broker {other}, do the same with broker {expired}",
             stop_advice(target, &[*other], lost)
+        ),
+        Obstacle::Suspect(later, other) => format!(
+            "broker {later} has the latest records, but they may come from a leader that had lost its disk. Broker {other} would delete \
+             its records for them. Copy the partition's folder on both. To elect broker {other}, {}. To elect broker {later}, name \
+             broker {other} in --lost-brokers, for this partition only",
+            stop_advice(target, &[*later], lost)
         ),
     }
 }

@@ -68,7 +68,7 @@ impl Cluster {
                 .filter_map(|id| Some((id, self.end(id, topic)?)))
                 .collect(),
             offline: replicas().filter(|id| !self.has_reported(*id, topic)).collect(),
-            is_moving: false,
+            ..Default::default()
         };
         let lost = Vec::from_iter(replicas().filter(|id| self.log(*id, topic).is_none()));
         match partition.election(&lost) {
