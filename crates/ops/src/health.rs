@@ -171,6 +171,7 @@ impl Health {
                 ));
             }
             self.problems.extend(crate::stop_node::cannot_vote(*id, it));
+            self.problems.extend(crate::stop_node::saves_slowly(*id, &it.report));
             let why = it.report.migration_problem.iter();
             self.problems
                 .extend(why.map(|why| format!("{why}. The log of controller {id} says why")));

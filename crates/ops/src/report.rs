@@ -166,6 +166,8 @@ pub struct NodeReport {
     pub unusable_file: Option<String>,
     /// Why it cannot write in its log directory: that fails, or hangs.
     pub unwritable: Option<String>,
+    /// How many milliseconds it needs to save a small file, if its disk is so slow that an election takes more than ten seconds.
+    pub slow_save_ms: Option<u64>,
     /// The newest refused logins and registrations, each with its time in milliseconds since 1970.
     pub refusals: Vec<(i64, String)>,
     /// The settings of its file that must be the same on all controllers, by subject.

@@ -1,6 +1,7 @@
 //! Reasons other than the majority why a controller must not stop. Only Quorate's controllers report that.
 
 use crate::health::{Reports, TimedReport};
+use crate::report::NodeReport;
 use crate::what_if::{TopicPartition, fence};
 use crate::{ObservedQuorum, Program};
 use quorate_base::NodeId;
@@ -48,6 +49,34 @@ pub fn enough_can_vote(reports: &Reports, voters: &[NodeId], needed: usize) -> R
     let reasons: Vec<String> = voters.iter().filter_map(reason).collect();
     match reasons.first() {
         Some(why) if voters.len() - reasons.len() < needed => Err(why.clone()),
+        _ => Ok(()),
+    }
+}
+
+/// A sentence about a controller whose disk is too slow for elections.
+pub fn saves_slowly(id: NodeId, report: &NodeReport) -> Option<String> {
+    let ms = report.slow_save_ms?;
+    Some(format!(
+        "Controller {id} needs {ms} ms to save a small file. An election that needs its vote takes from ten seconds to minutes. Check its disk"
+    ))
+}
+
+/// Fails if the election after this leader's stop would need a slow disk. If the leader's is slow too, nothing is better than its stop.
+pub fn election_is_fast(
+    reports: &Reports,
+    leader: NodeId,
+    others: &[NodeId],
+    needed: usize,
+) -> Result<(), String> {
+    let reason = |id: &NodeId| saves_slowly(*id, &reports.get(id)?.as_ref().ok()?.report);
+    let reasons = Vec::from_iter(others.iter().filter_map(reason));
+    let fast = others.len() - reasons.len();
+    // In a transfer, the old leader votes too.
+    let is_avoidable = fast > 0 && fast + 1 == needed && reason(&leader).is_none();
+    match reasons.first() {
+        Some(why) if is_avoidable => Err(format!(
+            "{why}. Or first hand over to another voter, with `quorate quorum transfer-leader`"
+        )),
         _ => Ok(()),
     }
 }
@@ -233,13 +262,24 @@ mod tests {
     use super::*;
     use crate::quorum::tests::{quorum, replica};
     use crate::quorum::{Controller, ControllerInfo, Setting};
-    use crate::report::NodeReport;
     use quorate_base::ReplicaKey;
     use quorate_protocol::messages::describe_quorum_response::{PartitionData, ReplicaState};
     use quorate_protocol::records::{RegisterBrokerRecord, RegisterControllerRecord};
 
     fn with(id: i32, report: NodeReport) -> Reports {
         [(NodeId(id), Ok(TimedReport { report, ..Default::default() }))].into()
+    }
+
+    #[test]
+    fn leader_stays_if_the_election_would_need_a_slow_disk() {
+        let may_stop = |slow: &[i32], others: &[i32], needed| {
+            let report = NodeReport { slow_save_ms: Some(1_500), ..Default::default() };
+            let reports = slow.iter().flat_map(|id| with(*id, report.clone())).collect();
+            election_is_fast(&reports, NodeId(1), &NodeId::list(others), needed).is_ok()
+        };
+        assert!(!may_stop(&[2], &[2, 3], 2));
+        assert!(may_stop(&[], &[2, 3], 2) && may_stop(&[2], &[2, 3, 4, 5], 3));
+        assert!(may_stop(&[1, 2], &[2, 3], 2) && may_stop(&[2, 3], &[2, 3], 2), "no way is faster");
     }
 
     #[test]

@@ -9,8 +9,8 @@ use quorate_ops::health::TimedReport;
 use quorate_ops::names::printable;
 use quorate_ops::report::{NoReport, NodeReport, Question, field, tagged};
 use quorate_ops::stop_node::{
-    can_return, election_keeps_migration, enough_can_vote, migration_can_continue,
-    others_can_log_in,
+    can_return, election_is_fast, election_keeps_migration, enough_can_vote,
+    migration_can_continue, others_can_log_in,
 };
 use quorate_ops::{Controller, ObservedQuorum, majority, stop_controller};
 use quorate_protocol::messages::DescribeConfigsRequest;
@@ -95,7 +95,11 @@ pub fn check_stop_after_trial(
         return Ok(());
     }
     others_can_log_in(&observed.reports, id)?;
-    check_rest(observed, client, id, majority(observed.voters.len()))?;
+    let needed = majority(observed.voters.len());
+    check_rest(observed, client, id, needed)?;
+    if id == observed.leader_id {
+        election_is_fast(&observed.reports, id, &stop_controller(observed, id).caught_up, needed)?;
+    }
     migration_can_continue(&observed.reports, id)?;
     can_return(&observed.reports, id)?;
     check_leaders_call(observed, client, id)

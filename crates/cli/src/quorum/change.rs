@@ -12,7 +12,9 @@ use quorate_config::address::{is_all_interfaces, parse_listener};
 use quorate_ops::calls::rest_takes_connections;
 use quorate_ops::names::printable;
 use quorate_ops::report::{NodeReport, Question};
-use quorate_ops::stop_node::{is_follower_without_vote, migration_can_continue, voters_are_known};
+use quorate_ops::stop_node::{
+    is_follower_without_vote, migration_can_continue, saves_slowly, voters_are_known,
+};
 use quorate_ops::voter_changes::{
     has_own_id, leader_adds_unchecked, leader_removes_unchecked, may_add, may_remove,
 };
@@ -213,10 +215,13 @@ pub fn check_addition(
         ));
     }
     // A new voter saves its epoch at once, and exits if that fails. The quorum may need it from then on.
-    let report = questions::ask::<NodeReport>(&mut connection, Question::Report);
-    match report.ok().and_then(|it| it.unwritable) {
+    let report =
+        questions::ask::<NodeReport>(&mut connection, Question::Report).unwrap_or_default();
+    match &report.unwritable {
+        // An only voter needs the second one at once, and resigns while that saves its epoch.
+        None if observed.voters.len() == 1 => saves_slowly(id, &report).map_or(Ok(()), Err),
         None => Ok(()),
-        Some(why) => Err(format!("controller {id} could not save a vote: {}", printable(&why))),
+        Some(why) => Err(format!("controller {id} could not save a vote: {}", printable(why))),
     }
 }
 

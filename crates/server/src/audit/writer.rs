@@ -32,8 +32,11 @@ const HANGS_AFTER: Duration = Duration::from_secs(10);
 impl AuditStats {
     /// Whether the last write has failed, or the running one hangs.
     pub(crate) fn cannot_write(&self, now: Instant) -> bool {
-        let hangs = |since: Instant| now.saturating_duration_since(since) > HANGS_AFTER;
-        self.is_failing.load(Relaxed) || self.last_round.borrow().is_some_and(hangs)
+        self.is_failing.load(Relaxed) || self.is_silent_for(HANGS_AFTER, now)
+    }
+
+    fn is_silent_for(&self, length: Duration, now: Instant) -> bool {
+        self.last_round.borrow().is_some_and(|it| now.saturating_duration_since(it) > length)
     }
 }
 
@@ -75,15 +78,7 @@ impl Queue {
         stats: Arc<AuditStats>,
         lines_max: usize,
     ) -> std::io::Result<Queue> {
-        let total = files.total_bytes();
-        let allowance = || Allowance::of_refusals(total);
-        let shared = Arc::new(Shared {
-            limiter: Mutex::new(RateLimiter::new(Limits::DENIALS, allowance())),
-            changes: Mutex::new(ChangeLimiter::new(total)),
-            strangers: Mutex::new(RateLimiter::new(failed_logins::LIMITS, allowance())),
-            stats,
-            lost: AtomicU64::new(0),
-        });
+        let shared = Arc::new(Shared::new(files.total_bytes(), stats));
         let (sender, receiver) = sync_channel(lines_max);
         let writer = Writer {
             files,
@@ -101,15 +96,17 @@ impl Queue {
         &self.shared
     }
 
-    /// Queues a line. The receiver completes when the line is written or dropped.
+    /// Queues a line. The receiver completes when the line is written or dropped. There is none while the disk hangs: a broker forwards
+    /// one request at a time, so each wait would delay all its clients.
     pub(super) fn put(&self, bytes: Vec<u8>) -> Option<oneshot::Receiver<()>> {
+        let hangs = self.shared.stats.is_silent_for(2 * TICK, Instant::now());
         let size = bytes.len();
         let (written, done) = oneshot::channel();
         let waiting = &self.shared.stats.waiting_bytes;
         let fits = waiting.try_add(size);
         let sent = fits.then(|| self.sender.try_send(Message::Line { bytes, written }));
         match sent {
-            Some(Ok(())) => return Some(done),
+            Some(Ok(())) => return (!hangs).then_some(done),
             Some(Err(TrySendError::Disconnected(_))) => self.shared.lose(1, "ended"),
             Some(Err(TrySendError::Full(_))) | None => self.shared.lose(1, "queue"),
         }
@@ -129,6 +126,18 @@ impl Queue {
 }
 
 impl Shared {
+    /// `total` is the size that all files may have together, in bytes.
+    fn new(total: u64, stats: Arc<AuditStats>) -> Shared {
+        let allowance = || Allowance::of_refusals(total);
+        Shared {
+            limiter: Mutex::new(RateLimiter::new(Limits::DENIALS, allowance())),
+            changes: Mutex::new(ChangeLimiter::new(total)),
+            strangers: Mutex::new(RateLimiter::new(failed_logins::LIMITS, allowance())),
+            stats,
+            lost: AtomicU64::new(0),
+        }
+    }
+
     fn lose(&self, lines: u64, why: &'static str) {
         self.lost.fetch_add(lines, Relaxed);
         self.stats.lost.add(why, lines);
@@ -326,6 +335,18 @@ mod tests {
         let _ = queue.put(b"{}\n".to_vec()).expect("room").blocking_recv();
         assert!(!stats.cannot_write(began));
         assert!(stats.cannot_write(Instant::now() + 100 * HANGS_AFTER));
+    }
+
+    #[test]
+    fn nobody_waits_for_a_writer_that_hangs() {
+        let stats = Arc::new(AuditStats::default());
+        let shared = Arc::new(Shared::new(1 << 20, stats.clone()));
+        let (sender, lines) = sync_channel(4);
+        let queue = Queue { sender, shared };
+        assert!(queue.put(b"{}\n".to_vec()).is_some());
+        stats.last_round.send_replace(Instant::now().checked_sub(3 * TICK));
+        assert!(queue.put(b"{}\n".to_vec()).is_none());
+        assert_eq!(lines.try_iter().count(), 2, "both are queued");
     }
 
     #[test]

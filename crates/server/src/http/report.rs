@@ -83,6 +83,7 @@ impl HttpState {
             not_renewed: risks.zip(view.as_deref()).and_then(|(it, view)| it.not_renewed(view)),
             unusable_file: of_metadata.or(of_login).or(files.forbidden_file),
             unwritable: self.unwritable(view.as_deref(), now),
+            slow_save_ms: telemetry.slow_save.borrow().and_then(|it| it.as_millis().try_into().ok()),
             ignored_acls: risks.map_or(0, |it| it.ignored_acls(&image)),
             values_at_risk: quorate_controller::decide::old_voters::values_at_risk(&image, &voters),
             refusals: telemetry.audit.refusals(),

@@ -44,6 +44,7 @@ struct Shared {
     waiting_records: WaitingRecords,
     voter_reads: Arc<Semaphore>,
     other_reads: Arc<Semaphore>,
+    voter_turns: ReadTurns,
     turns: ReadTurns,
 }
 
@@ -180,6 +181,7 @@ impl ResponseMemory {
             waiting_records: WaitingRecords::new(max_bytes),
             voter_reads: Arc::new(Semaphore::new(VOTER_READS)),
             other_reads: Arc::new(Semaphore::new(OTHER_READS)),
+            voter_turns: ReadTurns::default(),
             turns: ReadTurns::default(),
         };
         ResponseMemory { shared: Arc::new(shared) }
@@ -300,7 +302,7 @@ impl ResponseMemory {
     async fn wait_for_disk(&self, reader: Account, fill: &DiskRead) -> io::Result<DiskPlace> {
         let (places, turn) = match reader.level {
             // A voter must not wait behind other readers.
-            Level::Quorum => (&self.shared.voter_reads, None),
+            Level::Quorum => (&self.shared.voter_reads, self.shared.voter_turns.wait(fill).await),
             Level::Broker | Level::Known | Level::Stranger => {
                 (&self.shared.other_reads, self.shared.turns.wait(fill).await)
             }
@@ -458,6 +460,15 @@ mod tests {
 
     #[tokio::test]
     async fn a_read_keeps_its_memory_when_its_client_is_gone() {
+        retry_hanging_read(address(1)).await;
+    }
+
+    #[tokio::test]
+    async fn retries_of_one_voter_leave_threads_for_the_others() {
+        retry_hanging_read(Account { level: Level::Quorum, ..address(1) }).await;
+    }
+
+    async fn retry_hanging_read(reader: Account) {
         let memory = ResponseMemory::new(64 * MIB);
         let (disk, reading) = std::sync::mpsc::channel();
         let source: Arc<dyn LogSource> = Arc::new(Hanging(std::sync::Mutex::new(reading)));
@@ -473,7 +484,7 @@ mod tests {
         // The third read of a place waits, and takes neither a thread nor memory.
         let mut clients = Vec::new();
         for from in [0, 1, 1, 1, 1] {
-            let mut reading = Box::pin(memory.complete(&source, address(1), fetch(from)));
+            let mut reading = Box::pin(memory.complete(&source, reader, fetch(from)));
             assert!(tokio::time::timeout(Duration::from_millis(20), &mut reading).await.is_err());
             clients.push(reading);
         }

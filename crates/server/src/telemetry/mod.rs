@@ -90,6 +90,8 @@ pub struct Telemetry {
     pub unusable_migration_file: tokio::sync::watch::Sender<Option<String>>,
     /// Why the committed offset or a vote cannot be saved.
     pub unwritable: tokio::sync::watch::Sender<Option<String>>,
+    /// How long a save of the committed offset takes, if that is always slow now.
+    pub slow_save: tokio::sync::watch::Sender<Option<std::time::Duration>>,
     /// Since when the committed offset is being saved, or the directories are being checked.
     pub saving_since: tokio::sync::watch::Sender<Option<quorate_base::Time>>,
     /// What waits for the core thread's helpers.
@@ -138,6 +140,7 @@ impl Telemetry {
             missing_file: tokio::sync::watch::Sender::default(),
             unusable_migration_file: tokio::sync::watch::Sender::default(),
             unwritable: tokio::sync::watch::Sender::default(),
+            slow_save: tokio::sync::watch::Sender::default(),
             saving_since: tokio::sync::watch::Sender::default(),
             queues: Queues::default(),
             requests: RequestStats::default(),
