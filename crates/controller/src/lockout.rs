@@ -5,6 +5,7 @@ use crate::authorize::resource_type::CLUSTER;
 use crate::authorize::{
     CLUSTER_NAME, WILDCARD, WILDCARD_PRINCIPAL, authorize, parse_cidr, verdict,
 };
+use crate::impostor::takes_controllers_name;
 use crate::{
     AuthorizerConfig, ControllerConfig, Operation, Principal, RaftView, RequestContext, Resource,
 };
@@ -182,18 +183,20 @@ fn next_address(address: IpAddr) -> Option<IpAddr> {
     })
 }
 
-/// Whether a voter that is down may need this SCRAM credential. Returns why it cannot be deleted.
+/// Whether a controller may need this SCRAM credential, and the sender could not create it again. Returns why it cannot be deleted. Its
+/// owner may be down, or may have been removed from the voters for a moment.
 pub(crate) fn deletion_locks_out(
     config: &ControllerConfig,
     raft: &RaftView,
+    context: &RequestContext,
     user: &str,
     mechanism: ScramMechanism,
 ) -> Option<String> {
     let is_used = logins(config, raft).any(|it| it.scram == Some(mechanism));
-    (is_used && Principal::user(user).is_among(users_of_unseen_voters(config, raft))).then(|| {
+    (is_used && takes_controllers_name(config, context, user).is_some()).then(|| {
         format!(
-            "User:{user} is in quorate.controller.principals, and a voter that has not fetched from this leader may log in as that \
-             user. Start all voters first, or take the user out of that list."
+            "User:{user} is in quorate.controller.principals, so a controller may log in with this password. First take the user out \
+             of that list, or log in at a controller as one of those users."
         )
     })
 }

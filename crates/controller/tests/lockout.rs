@@ -304,7 +304,13 @@ fn listed_user_is_protected_while_a_voter_is_unseen() {
     assert_eq!(revoke(&mut desk), ["UNACCEPTABLE_CREDENTIAL", "INVALID_REQUEST"]);
     let login = OwnLogin { user: Principal::user("controller"), scram };
     desk.users.insert(NodeId(2), (login, [10, 0, 0, 2].into()));
-    assert_eq!(revoke(&mut desk), ["NONE", "NONE"], "no voter has that user");
+    assert_eq!(
+        revoke(&mut desk),
+        ["UNACCEPTABLE_CREDENTIAL", "NONE"],
+        "only an ACL can be put back"
+    );
+    desk.context.principal = Principal::user("controller");
+    assert_eq!(revoke(&mut desk)[0], "NONE");
 }
 
 fn with_host_name_and_no_rights() -> Desk {

@@ -52,7 +52,7 @@ pub fn alter_user_scram_credentials(
             refused.insert(user, named_twice());
             continue;
         }
-        match check_deletion(env, draft.image(), deletion) {
+        match check_deletion(env, draft.image(), context, deletion) {
             Ok(()) => drop(deletions.insert(user, deletion)),
             Err(refusal) => drop(refused.insert(user, refusal)),
         }
@@ -127,6 +127,7 @@ fn check_user(image: &Image, user: &str) -> Result<(), ApiError> {
 fn check_deletion(
     env: &Env<'_>,
     image: &Image,
+    context: &RequestContext,
     deletion: &ScramCredentialDeletion,
 ) -> Result<(), ApiError> {
     check_user(image, &deletion.name)?;
@@ -138,7 +139,7 @@ fn check_deletion(
         ));
     }
     check_own_credential(env, mechanism, &deletion.name)?;
-    deletion_locks_out(env.config, &env.raft, &deletion.name, mechanism)
+    deletion_locks_out(env.config, &env.raft, context, &deletion.name, mechanism)
         .map_or(Ok(()), |why| Err(ApiError::new(ErrorCode::UnacceptableCredential, why)))
 }
 
