@@ -59,7 +59,7 @@ const WARN_AGAIN: Duration = Duration::from_secs(60);
 /// Runs `quorate backup`.
 pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     let dir = parsed.value("to").ok_or_else(|| Failure::usage("argument --to is required"))?;
-    let keep = parsed.value("keep").map(arguments::duration).transpose()?;
+    let keep = parsed.value("keep").map(parse_keep).transpose()?;
     let run_for = parsed.value("duration").map(arguments::duration).transpose()?;
     let until = run_for.and_then(|it| Instant::now().checked_add(it));
     let stop = arguments::stop_on_signals()?;
@@ -124,6 +124,18 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
     Err(Failure::failed(format!(
         "the backup in {dir} ends at {end}, and may lack later changes: {why}"
     )))
+}
+
+/// A few minutes are much less likely than that many months, and would delete the history at once.
+fn parse_keep(text: &str) -> Result<Duration, Failure> {
+    match text.strip_suffix('m').and_then(|it| it.parse::<u32>().ok()) {
+        Some(count @ 1..=12) => Err(Failure::usage(format!(
+            "--keep {text}: m means minutes. Write {}d for months, or {}s if you want to delete all that is older",
+            count * 31,
+            count * 60
+        ))),
+        _ => arguments::duration(text),
+    }
 }
 
 /// Saves the value of `--keep`, or returns the saved one. A run by hand must not delete what the regular runs keep.
@@ -245,4 +257,11 @@ fn run_without_keep_uses_the_last_value() {
     assert_eq!([None, month, None, week, None].map(run), [week, month, month, week, week]);
     fs::write(dir.path().join("quorate.keep"), "").unwrap();
     assert_eq!([None, month, None].map(run), [None, month, month]);
+}
+
+#[cfg(test)]
+#[test]
+fn months_are_not_taken_for_minutes() {
+    let accepted = ["1m", "6m", "30m", "60s", "31d"].map(|it| parse_keep(it).is_ok());
+    assert_eq!(accepted, [false, false, true, true, true]);
 }

@@ -356,6 +356,30 @@ fn replacement_starts_no_second_quorum() {
     assert!(!node.dir().exists());
 }
 
+/// The quorum was upgraded and has other voters now. The listed ones have all lost their disks.
+#[test]
+fn replacement_with_a_former_list_of_voters_must_find_the_quorum() {
+    let leader = support::running::alone(&[]);
+    let (_second, third) = (added(&leader, 2), added(&leader, 3));
+    drop(third.stop());
+    let [own, lost] = support::free_ports(2)[..] else { unreachable!() };
+    let replace = |other: &str| {
+        let node = Node::voter(3, &format!("3@127.0.0.1:{own},1@{other}"));
+        quorate(&[
+            "quorum",
+            "replace-controller",
+            "-b",
+            &leader.address,
+            "-c",
+            &node.file(),
+            "--dry-run",
+        ])
+    };
+    let refusal = "could begin a second quorum";
+    replace(&format!("127.0.0.1:{lost}")).assert_err(3, refusal);
+    assert!(!replace(&leader.address.replace("127.0.0.1", "localhost")).err.contains(refusal));
+}
+
 /// `format --standalone` was run on every machine.
 #[test]
 fn controller_that_has_only_led_itself_can_be_replaced() {

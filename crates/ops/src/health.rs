@@ -146,7 +146,8 @@ impl Health {
             voters.iter().partition(|id| observed.is_caught_up(&observed.voters[id]));
         if !behind.is_empty() {
             let risk = match failures_tolerated(&caught_up, [voters.as_slice()]) {
-                ..=0 => "The next failure stops the quorum".to_owned(),
+                ..0 => "No majority is caught up, so changes have to wait".to_owned(),
+                0 => "The next failure stops the quorum".to_owned(),
                 more => format!("The quorum can tolerate {more} more"),
             };
             let ids = list(&behind);

@@ -2,6 +2,7 @@
 
 use crate::ObservedQuorum;
 use crate::last_replicas::recreated_partition;
+use crate::undo::Plan;
 use crate::what_if::{TopicPartition, fence};
 use quorate_base::NodeId;
 use quorate_controller::cluster_view::ClusterView;
@@ -72,6 +73,27 @@ pub fn brokers_silent_for(image: &Image, quorum: &ObservedQuorum, time: Duration
         .filter(|it| !it.fenced && !fetching.contains(&it.id))
         .map(|it| it.id)
         .collect()
+}
+
+/// An obstacle for an undo that would leave a partition's records only on `silent` brokers. A dead one stays in sync until it is fenced.
+pub fn leaves_only_silent_replicas(
+    plan: &Plan,
+    image: &Image,
+    silent: &[NodeId],
+) -> Option<String> {
+    plan.reassignments().find_map(|(name, it)| {
+        let index = it.partition_index;
+        let isr = image.topics.partition(image.topics.by_name(name)?.id, index)?.isr();
+        let target = it.replicas.as_ref()?;
+        let kept = Vec::from_iter(isr.iter().filter(|id| target.contains(&id.0)));
+        let is_last = (1..isr.len()).contains(&kept.len()) && kept.iter().all(|id| silent.contains(id));
+        is_last.then(|| {
+            format!(
+                "{name}-{index} would keep its records only on the brokers {kept:?}, which have just ended or hang. A replica that this \
+                 would delete may have the last copy. Try again when they work"
+            )
+        })
+    })
 }
 
 /// Fails if one of these nodes is a working broker, and another broker would not notice that it has to lead in its place.

@@ -185,7 +185,12 @@ impl Plan {
         moving.collect()
     }
 
-    fn reassignments(&self) -> impl Iterator<Item = (&Str, &ReassignablePartition)> {
+    /// Whether it reassigns any partition.
+    pub fn moves_replicas(&self) -> bool {
+        !self.partitions.is_empty()
+    }
+
+    pub(crate) fn reassignments(&self) -> impl Iterator<Item = (&Str, &ReassignablePartition)> {
         self.partitions.iter().flat_map(|(name, all)| all.iter().map(move |it| (name, it)))
     }
 

@@ -120,3 +120,19 @@ fn partition_without_a_leader_keeps_its_replicas() {
         [&after, &offline].map(|now| Plan::new(&before, &after, now, None).obstacles.len());
     assert_eq!(obstacles, [0, 1]);
 }
+
+#[test]
+fn replica_is_kept_while_the_other_one_may_be_dead() {
+    use quorate_base::NodeId;
+    use quorate_ops::stop_brokers::leaves_only_silent_replicas;
+    let (before, mut after) = (with_replicas(&[1], &[]), with_replicas(&[1, 2], &[]));
+    let is_refused = |now: &Image, silent| {
+        let plan = Plan::new(&before, now, now, None);
+        leaves_only_silent_replicas(&plan, now, &[NodeId(silent)]).is_some()
+    };
+    assert!(!is_refused(&after, 1), "broker 2 is not in sync");
+    let (topic_id, isr) = (Uuid([7; 16]), Some(vec![1, 2]));
+    let caught_up = PartitionChangeRecord { topic_id, partition_id: 0, isr, ..Default::default() };
+    after.apply(&caught_up.into()).unwrap();
+    assert!(is_refused(&after, 1) && !is_refused(&after, 2));
+}

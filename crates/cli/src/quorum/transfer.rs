@@ -19,6 +19,8 @@ use std::collections::BTreeSet;
 
 /// The command gives up after this many elections that others have won. Each one interrupts the quorum.
 const ELECTIONS_MAX: usize = 3;
+/// A timeout with less time left is that of the command.
+const LAST_ATTEMPT_MS: i32 = 1_000;
 
 /// Sends the request to the current leader, until the controller leads or the timeout is over.
 pub fn transfer(args: &Parsed) -> Result<(), Failure> {
@@ -107,8 +109,11 @@ fn ask_leader(
     // Another node leads now, or was elected instead. It gets the request next.
     let moved = [ErrorCode::NotLeaderOrFollower, ErrorCode::EligibleLeadersNotAvailable];
     let moved = moved.iter().any(|code| code.code() == error_code);
+    // A leader with a slow disk gives up before it learns of its successor.
+    let is_open =
+        error_code == ErrorCode::RequestTimedOut.code() && quorum.left_ms() > LAST_ATTEMPT_MS;
     let why = refused(error_code, error_message.as_deref()).err().unwrap_or_default();
-    if !moved || quorum.is_over() {
+    if !(moved || is_open) || quorum.is_over() {
         return Err(Failure::failed(format!(
             "leadership was not transferred from controller {leader} to {to}: {why}"
         )));

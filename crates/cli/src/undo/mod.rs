@@ -8,12 +8,14 @@ use crate::failure::Failure;
 use crate::history::furthest;
 use crate::history::sources::check_same_cluster;
 use crate::quorum::leader::{quorum_of, refused};
+use crate::quorum::observe::of_leader;
 use crate::quorum::several::check_one_cluster;
 use change::{Change, Search};
 use clap::Command;
 use quorate_base::{Offset, utc_text};
 use quorate_client::{Connection, LiveImage, LiveOptions};
 use quorate_ops::names::printable;
+use quorate_ops::stop_brokers::{brokers_without_fetch, leaves_only_silent_replicas};
 use quorate_ops::undo::Plan;
 use quorate_protocol::{AnyRequest, AnyResponse};
 use std::ops::RangeInclusive;
@@ -80,6 +82,11 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
                 printable(value)
             ));
         }
+    }
+    if plan.moves_replicas() {
+        described = quorum.describe()?;
+        let silent = brokers_without_fetch(live.image(), &of_leader(&mut described));
+        plan.obstacles.extend(leaves_only_silent_replicas(&plan, live.image(), &silent));
     }
     if !plan.obstacles.is_empty() {
         let why = plan.obstacles.join("\n  ");

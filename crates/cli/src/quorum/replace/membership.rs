@@ -1,10 +1,12 @@
 //! Whether the node that a configuration describes can be a voter of the quorum that was found.
 
+use super::CONNECT_TIMEOUT;
 use super::directory::{Directories, refused};
 use super::last_copy::live_image;
 use crate::failure::Failure;
+use crate::peers;
 use quorate_base::NodeId;
-use quorate_client::Quorum;
+use quorate_client::{DescribedQuorum, Quorum};
 use quorate_config::StorageConfig;
 use quorate_metadata::Image;
 use quorate_ops::{ObservedQuorum, keeps_vote};
@@ -38,6 +40,38 @@ pub(super) fn check_configuration(
         )));
     }
     keeps_vote(view, id, &shown.to_string(), config).map_err(refused)
+}
+
+/// A file may still list the voters from before the quorum became dynamic. If those are empty and do not find the quorum, they begin
+/// another one.
+pub(super) fn check_finds_quorum(
+    file: &Path,
+    config: &StorageConfig,
+    quorum: &Quorum,
+    view: &ObservedQuorum,
+) -> Result<(), Failure> {
+    if view.is_static() || config.static_voters.is_empty() {
+        return Ok(());
+    }
+    let addresses = Vec::from_iter(peers::others(file, config)?.into_iter().map(|it| it.address));
+    let is_same = |it: &DescribedQuorum| {
+        it.cluster_id == view.cluster_id
+            && it.quorum.current_voters.iter().any(|it| it.replica_id == view.leader_id.0)
+            && it.quorum.current_voters.iter().all(|it| !it.replica_directory_id.is_zero())
+    };
+    if quorum.addresses().iter().any(|it| addresses.contains(it)) {
+        return Ok(());
+    }
+    let of_file = Quorum::new(addresses, quorum.options().clone(), CONNECT_TIMEOUT);
+    if of_file.describe_each().into_iter().flat_map(|it| it.1).any(|it| is_same(&it)) {
+        return Ok(());
+    }
+    Err(refused(format!(
+        "the quorum is dynamic, but {} still has controller.quorum.voters, and none of its addresses leads to controller {}. The listed \
+         nodes could begin a second quorum. Remove that line, and name the present voters in controller.quorum.bootstrap.servers",
+        file.display(),
+        view.leader_id
+    )))
 }
 
 /// Of two quorums that never met, the one with a leader need not be the one that the brokers have used.

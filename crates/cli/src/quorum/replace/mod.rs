@@ -24,7 +24,7 @@ use crate::shadow::arguments::Bootstrap;
 use crate::storage_tool::format_to_join;
 use directory::{Directories, Owners, check_owners, of_other_cluster, refused, set_aside};
 use last_copy::{check_nothing_is_lost, compare_with};
-use membership::{check_configuration, check_former_voter};
+use membership::{check_configuration, check_finds_quorum, check_former_voter};
 use quorate_base::{NodeId, ReplicaKey, Uuid};
 use quorate_client::{ClientError, Connection, DescribedQuorum, Options, Quorum};
 use quorate_config::StorageConfig;
@@ -77,6 +77,7 @@ pub fn replace(args: &Parsed) -> Result<(), Failure> {
         preparation = prepare(args, &config, &local, &view, &quorum)?;
     }
     let Some(preparation) = preparation else { return finished(&config, &local, &view) };
+    check_finds_quorum(file, &config, &quorum, &view)?;
     let listeners = advertised_listeners(file, &config, view.is_static())?;
     if !view.is_static() {
         check_listeners(&described, listeners.iter().map(|it| it.name.as_str()))
