@@ -256,7 +256,7 @@ impl Controller {
             Event::BrokerProcessDead { broker, epoch, silent_since } => {
                 self.on_broker_process_dead(step, broker, epoch, silent_since)
             }
-            Event::TookOverEarly { timeout_at } => self.heartbeats.count_from(timeout_at),
+            Event::TookOverEarly { timeout_at } => self.heartbeats.count_from(now.time, timeout_at),
             Event::WasPaused { length } => self.heartbeats.extend_all(length, now.time),
             Event::HeartbeatsQueued { since } => self.on_heartbeats_queued(now.time, since),
             Event::ZooKeeperCopy { epoch, copy } => self.on_zookeeper_copy(step, epoch, copy),

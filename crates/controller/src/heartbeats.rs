@@ -20,8 +20,8 @@ pub struct Heartbeats {
     contacts: BTreeMap<(NodeId, i64), Time>,
     /// The same, oldest first.
     by_age: BTreeSet<(Time, (NodeId, i64))>,
-    /// No session ends as if it had begun before this time.
-    counted_from: Time,
+    /// After a fast failover: a session without a contact after the first time counts from the second one.
+    grace: Option<(Time, Time)>,
     /// Brokers that wait for the controller. Their sessions do not end.
     paused: BTreeSet<NodeId>,
     states: BTreeMap<NodeId, BrokerHeartbeatState>,
@@ -51,7 +51,7 @@ impl Heartbeats {
             session_timeout,
             contacts: BTreeMap::new(),
             by_age: BTreeSet::new(),
-            counted_from: Time::ZERO,
+            grace: None,
             paused: BTreeSet::new(),
             states: BTreeMap::new(),
             successors: BTreeMap::new(),
@@ -86,7 +86,7 @@ impl Heartbeats {
     pub fn deactivate(&mut self, cluster: &Cluster) {
         self.contacts.clear();
         self.by_age.clear();
-        self.counted_from = Time::ZERO;
+        self.grace = None;
         self.paused.clear();
         self.successors.clear();
         self.states.retain(|id, _| cluster.broker(*id).is_some());
@@ -125,18 +125,20 @@ impl Heartbeats {
     /// Makes every session longer by this time, but no longer than one that begins now.
     pub(crate) fn extend_all(&mut self, by: Duration, now: Time) {
         self.contacts.values_mut().for_each(|it| *it = now.min(*it + by));
+        self.grace = self.grace.map(|(since, from)| (now.min(since + by), from));
         self.by_age = self.contacts.iter().map(|(key, at)| (*at, *key)).collect();
     }
 
-    /// No broker is fenced for its silence until a session after this time. Brokers wait for their own fetch timeout before they
-    /// look for a new leader, and a leader that is cut off keeps them even longer. A fast failover must not use up their time.
-    pub(crate) fn count_from(&mut self, at: Time) {
-        self.counted_from = at;
+    /// The sessions of brokers that have not found this leader yet count from `from`. Brokers wait for their own fetch timeout before
+    /// they look for a new leader, and a leader that is cut off keeps them even longer. A fast failover must not use up their time.
+    pub(crate) fn count_from(&mut self, now: Time, from: Time) {
+        self.grace = Some((now, from));
     }
 
     /// When the session ends that has its last contact at this time.
     pub(crate) fn session_end(&self, contact: Time) -> Time {
-        contact.max(self.counted_from) + self.session_timeout
+        let grace = self.grace.filter(|(since, _)| contact <= *since);
+        grace.map_or(contact, |(_, from)| from.max(contact)) + self.session_timeout
     }
 
     /// The broker waits for the controller, so it is not fenced until [`Heartbeats::resume`].
@@ -240,7 +242,13 @@ impl Heartbeats {
     }
 
     fn earliest(&self) -> Option<(Time, (NodeId, i64))> {
-        self.by_age.iter().copied().find(|(_, (broker, _))| !self.paused.contains(broker))
+        let mut running =
+            self.by_age.iter().filter(|(_, (broker, _))| !self.paused.contains(broker));
+        let oldest = *running.next()?;
+        // A later session may end before those with a grace.
+        let since = self.grace.map(|it| it.0).filter(|it| oldest.0 <= *it);
+        let later = since.and_then(|since| running.find(|it| it.0 > since)).copied();
+        [oldest].into_iter().chain(later).min_by_key(|it| self.session_end(it.0))
     }
 
     /// The offset of the broker's RegisterBroker record.
@@ -329,6 +337,18 @@ mod tests {
         beats.contact(NodeId(2), 6, at(1));
         assert_eq!(beats.time_since_contact(at(3), NodeId(2), 6), 2 * SECOND);
         assert_eq!(beats.time_since_contact(at(30), NodeId(2), 6), 10 * SECOND);
+    }
+
+    #[test]
+    fn grace_ends_with_the_first_contact() {
+        let mut beats = three();
+        beats.contact(NodeId(2), 6, at(1));
+        beats.contact(NodeId(3), 7, at(1));
+        beats.count_from(at(1), at(30));
+        beats.contact(NodeId(3), 7, at(2));
+        assert_eq!(beats.next_expiry(), Some(at(12)));
+        assert_eq!(beats.take_expired(at(12)), Some((NodeId(3), 7)));
+        assert_eq!(beats.next_expiry(), Some(at(40)));
     }
 
     #[test]
