@@ -129,7 +129,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
 /// A few minutes are much less likely than that many months, and would delete the history at once.
 fn parse_keep(text: &str) -> Result<Duration, Failure> {
     match text.strip_suffix('m').and_then(|it| it.parse::<u32>().ok()) {
-        Some(count @ 1..=12) => Err(Failure::usage(format!(
+        Some(count @ (1..=24 | 36)) => Err(Failure::usage(format!(
             "--keep {text}: m means minutes. Write {}d for months, or {}s if you want to delete all that is older",
             count * 31,
             count * 60
@@ -262,6 +262,6 @@ fn run_without_keep_uses_the_last_value() {
 #[cfg(test)]
 #[test]
 fn months_are_not_taken_for_minutes() {
-    let accepted = ["1m", "6m", "30m", "60s", "31d"].map(|it| parse_keep(it).is_ok());
+    let accepted = ["1m", "36m", "30m", "60s", "31d"].map(|it| parse_keep(it).is_ok());
     assert_eq!(accepted, [false, false, true, true, true]);
 }

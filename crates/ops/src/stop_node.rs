@@ -70,13 +70,13 @@ pub fn election_is_fast(
 ) -> Result<(), String> {
     let reason = |id: &NodeId| saves_slowly(*id, &reports.get(id)?.as_ref().ok()?.report);
     let reasons = Vec::from_iter(others.iter().filter_map(reason));
-    let fast = others.len() - reasons.len();
+    let fast = Vec::from_iter(others.iter().filter(|id| reason(id).is_none()));
     // In a transfer, the old leader votes too.
-    let is_avoidable = fast > 0 && fast + 1 == needed && reason(&leader).is_none();
-    match reasons.first() {
-        Some(why) if is_avoidable => Err(format!(
-            "{why}. Or first hand over to another voter, with `quorate quorum transfer-leader`"
-        )),
+    let is_avoidable = fast.len() + 1 == needed && reason(&leader).is_none();
+    match reasons.first().zip(fast.first()) {
+        Some((why, to)) if is_avoidable => {
+            Err(format!("{why}. Or first run `quorate quorum transfer-leader {to}`"))
+        }
         _ => Ok(()),
     }
 }

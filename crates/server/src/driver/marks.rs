@@ -62,6 +62,8 @@ impl MarkThread {
             telemetry.saving_since.send_replace(Some(telemetry.clock.time()));
             // The mark may be out of date: a save that fails is repeated within a second.
             let is_due = mark.is_some() || !is_saved || is_old || store.is_missing();
+            // Only a save shows that a slow disk has recovered, and an idle quorum has none.
+            let is_due = is_due || telemetry.slow_save.borrow().is_some();
             newest = mark.or(newest.take());
             let saved = newest.clone().filter(|_| is_due).map_or(Ok(()), |mark| {
                 let began = telemetry.clock.time();
