@@ -2,7 +2,8 @@
 
 use crate::{Operation, Principal, RequestContext, Resource};
 use quorate_metadata::{Acls, Patterns, StandardAcl, Str};
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::ops::RangeInclusive;
 
 /// `authorizer.class.name=…StandardAuthorizer` with its settings.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -121,14 +122,7 @@ impl Caller {
         if host == WILDCARD {
             return true;
         }
-        if let Some((network, bits)) = parse_cidr(host) {
-            return match (network, self.address) {
-                (IpAddr::V4(a), IpAddr::V4(b)) => same_prefix(&a.octets(), &b.octets(), bits),
-                (IpAddr::V6(a), IpAddr::V6(b)) => same_prefix(&a.octets(), &b.octets(), bits),
-                _ => false,
-            };
-        }
-        host == self.address_text
+        parse_cidr(host).map_or(host == self.address_text, |it| it.contains(&self.address))
     }
 }
 
@@ -205,18 +199,19 @@ fn java_text(address: IpAddr) -> String {
     }
 }
 
-/// Network address and prefix length; `None` for anything that is not a valid range.
-pub(crate) fn parse_cidr(host: &str) -> Option<(IpAddr, u32)> {
+/// The addresses of a network in CIDR notation; `None` for anything else.
+pub(crate) fn parse_cidr(host: &str) -> Option<RangeInclusive<IpAddr>> {
     let (network, bits) = host.split_once('/')?;
-    let network: IpAddr = network.parse().ok()?;
     let bits: u32 = bits.parse().ok()?;
-    (bits <= if network.is_ipv4() { 32 } else { 128 }).then_some((network, bits))
-}
-
-fn same_prefix(a: &[u8], b: &[u8], bits: u32) -> bool {
-    a.iter().zip(b).enumerate().all(|(i, (a, b))| {
-        let left = bits.saturating_sub(8 * i as u32).min(8);
-        let mask = if left == 0 { 0 } else { 0xffu8 << (8 - left) };
-        a & mask == b & mask
-    })
+    match network.parse().ok()? {
+        IpAddr::V4(it) if bits <= Ipv4Addr::BITS => {
+            let rest = Ipv4Addr::from_bits(u32::MAX.unbounded_shr(bits));
+            Some((it & !rest).into()..=(it | rest).into())
+        }
+        IpAddr::V6(it) if bits <= Ipv6Addr::BITS => {
+            let rest = Ipv6Addr::from_bits(u128::MAX.unbounded_shr(bits));
+            Some((it & !rest).into()..=(it | rest).into())
+        }
+        _ => None,
+    }
 }

@@ -20,13 +20,21 @@ pub struct Heartbeats {
     contacts: BTreeMap<(NodeId, i64), Time>,
     /// The same, oldest first.
     by_age: BTreeSet<(Time, (NodeId, i64))>,
-    /// After a fast failover: a session without a contact after the first time counts from the second one.
-    grace: Option<(Time, Time)>,
+    grace: Option<Grace>,
     /// Brokers that wait for the controller. Their sessions do not end.
     paused: BTreeSet<NodeId>,
     states: BTreeMap<NodeId, BrokerHeartbeatState>,
     /// When another process last tried to register with the id of a broker that has a session.
     successors: BTreeMap<NodeId, Time>,
+}
+
+/// More time for brokers that have not found this leader after a fast failover.
+#[derive(Clone, Copy, Debug)]
+struct Grace {
+    /// A contact after this time is a real one, and ends the grace of its broker.
+    since: Time,
+    /// The other sessions count from this time.
+    from: Time,
 }
 
 /// The state of one registered broker.
@@ -125,20 +133,20 @@ impl Heartbeats {
     /// Makes every session longer by this time, but no longer than one that begins now.
     pub(crate) fn extend_all(&mut self, by: Duration, now: Time) {
         self.contacts.values_mut().for_each(|it| *it = now.min(*it + by));
-        self.grace = self.grace.map(|(since, from)| (now.min(since + by), from));
+        self.grace = self.grace.map(|it| Grace { since: now.min(it.since + by), ..it });
         self.by_age = self.contacts.iter().map(|(key, at)| (*at, *key)).collect();
     }
 
     /// The sessions of brokers that have not found this leader yet count from `from`. Brokers wait for their own fetch timeout before
     /// they look for a new leader, and a leader that is cut off keeps them even longer. A fast failover must not use up their time.
     pub(crate) fn count_from(&mut self, now: Time, from: Time) {
-        self.grace = Some((now, from));
+        self.grace = Some(Grace { since: now, from });
     }
 
     /// When the session ends that has its last contact at this time.
     pub(crate) fn session_end(&self, contact: Time) -> Time {
-        let grace = self.grace.filter(|(since, _)| contact <= *since);
-        grace.map_or(contact, |(_, from)| from.max(contact)) + self.session_timeout
+        let grace = self.grace.filter(|it| contact <= it.since);
+        grace.map_or(contact, |it| it.from.max(contact)) + self.session_timeout
     }
 
     /// The broker waits for the controller, so it is not fenced until [`Heartbeats::resume`].
@@ -246,7 +254,7 @@ impl Heartbeats {
             self.by_age.iter().filter(|(_, (broker, _))| !self.paused.contains(broker));
         let oldest = *running.next()?;
         // A later session may end before those with a grace.
-        let since = self.grace.map(|it| it.0).filter(|it| oldest.0 <= *it);
+        let since = self.grace.map(|it| it.since).filter(|it| oldest.0 <= *it);
         let later = since.and_then(|since| running.find(|it| it.0 > since)).copied();
         [oldest].into_iter().chain(later).min_by_key(|it| self.session_end(it.0))
     }

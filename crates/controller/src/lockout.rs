@@ -14,6 +14,7 @@ use quorate_metadata::{Image, ScramCredential, ScramMechanism};
 use quorate_protocol::{ControllerRequest, MetadataRecord};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::ops::RangeInclusive;
 
 /// How many addresses of one change are checked. Each check goes through all ACLs of the cluster. A change with more is refused.
 const HOSTS_MAX: usize = 100;
@@ -84,7 +85,7 @@ pub fn controllers_are_denied(
         image.acls.applying_to_principals(CLUSTER, CLUSTER_NAME, [WILDCARD_PRINCIPAL, &name]);
     let hosts = acls
         .filter(|it| verdict(it, Operation::ClusterAction) == Some(true))
-        .filter_map(|it| Some(host_range(&it.host)?.0));
+        .filter_map(|it| Some(*host_range(&it.host)?.start()));
     let hosts = Vec::from_iter(hosts.take(HOSTS_MAX + 1));
     if hosts.len() > HOSTS_MAX {
         // One of the others may be allowed, and a wrong guess would make every controller not ready.
@@ -145,9 +146,10 @@ fn addresses_to_check(login: &Principal, before: &Image, after: &Image) -> BTree
             let Some(allows) = verdict(acl, Operation::ClusterAction) else { continue };
             let is_loss = allows == loses_if_allows && other.acls.get(acl.id).is_none();
             match host_range(&acl.host) {
-                Some((first, last)) => {
+                Some(range) => {
+                    let (first, last) = (*range.start(), *range.end());
                     borders.extend([first].into_iter().chain(next_address(last)));
-                    lost.extend(is_loss.then_some(first..=last));
+                    lost.extend(is_loss.then_some(range));
                 }
                 None => loses_any |= is_loss && acl.host.as_str() == WILDCARD,
             }
@@ -161,19 +163,9 @@ fn addresses_to_check(login: &Principal, before: &Image, after: &Image) -> BTree
     lost.into_iter().flat_map(|it| borders.range(it).take(2 * HOSTS_MAX + 1)).copied().collect()
 }
 
-/// The first and the last address of the host of an ACL, which may be a network.
-fn host_range(host: &str) -> Option<(IpAddr, IpAddr)> {
-    let (address, bits) = parse_cidr(host).or_else(|| Some((host.parse().ok()?, u32::MAX)))?;
-    Some(match address {
-        IpAddr::V4(it) => {
-            let rest = Ipv4Addr::from_bits(u32::MAX.unbounded_shr(bits));
-            ((it & !rest).into(), (it | rest).into())
-        }
-        IpAddr::V6(it) => {
-            let rest = Ipv6Addr::from_bits(u128::MAX.unbounded_shr(bits));
-            ((it & !rest).into(), (it | rest).into())
-        }
-    })
+/// The addresses of the host of an ACL, which may be a network.
+fn host_range(host: &str) -> Option<RangeInclusive<IpAddr>> {
+    parse_cidr(host).or_else(|| host.parse().ok().map(|it| it..=it))
 }
 
 fn next_address(address: IpAddr) -> Option<IpAddr> {
