@@ -5,7 +5,6 @@ use crate::target::{FindError, Target, config_value, configs_request, find};
 use bytes::Bytes;
 use quorate_base::{NodeId, Offset, OffsetAndEpoch};
 use quorate_client::{ClientError, Connection, Options};
-use quorate_protocol::batch::topic_batches;
 use quorate_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
 use quorate_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use quorate_protocol::messages::{FetchRequest, ListOffsetsRequest};
@@ -98,18 +97,15 @@ impl Replicas {
         ReplicaEnd::from_last_batch(start, offset, last.records).map_err(ClientError::Unexpected)
     }
 
-    /// Where the first batch from `start` on begins, and its leader epoch. `None` if there is none, or it has a format before Kafka 0.11.
+    /// Where the first batch from `start` on begins, and its leader epoch.
     pub fn first_batch(
         &mut self,
         target: &Target,
         broker: NodeId,
         start: Offset,
-    ) -> Result<Option<OffsetAndEpoch>, ClientError> {
+    ) -> Result<OffsetAndEpoch, ClientError> {
         let first = only(self.fetch_as(LOCAL_COPY, target, &[(broker, start)], 1))?;
-        Ok(topic_batches(first.records).next().and_then(Result::ok).map(|it| OffsetAndEpoch {
-            offset: it.base_offset(),
-            epoch: it.header.partition_leader_epoch,
-        }))
+        quorate_verify::batch_start(start, first.records).map_err(ClientError::Unexpected)
     }
 
     fn fetch_as(

@@ -28,13 +28,21 @@ impl ReplicaEnd {
         offset: Offset,
         records: Bytes,
     ) -> Result<ReplicaEnd, String> {
-        let epoch = match topic_batches(records.clone()).next() {
-            Some(Ok(batch)) => batch.header.partition_leader_epoch,
-            _ if old_format::message(&records).is_some() => -1,
-            Some(Err(why)) => return Err(format!("its last batch is damaged: {why}")),
-            None => return Err(format!("it returns no record before offset {offset}")),
-        };
-        Ok(ReplicaEnd { epoch: Some(epoch), offset, start: Reverse(start) })
+        let last = batch_start(offset - 1, records)?;
+        Ok(ReplicaEnd { epoch: Some(last.epoch), offset, start: Reverse(start) })
+    }
+}
+
+/// The first offset and the leader epoch of the batch that a fetch at `offset` has returned. Fails if that is not intact. A message from
+/// before Kafka 0.11 has the epoch -1.
+pub fn batch_start(offset: Offset, records: Bytes) -> Result<OffsetAndEpoch, String> {
+    match topic_batches(records.clone()).next() {
+        Some(Ok(it)) => {
+            Ok(OffsetAndEpoch { offset: it.base_offset(), epoch: it.header.partition_leader_epoch })
+        }
+        _ if old_format::message(&records).is_some() => Ok(OffsetAndEpoch { offset, epoch: -1 }),
+        Some(Err(why)) => Err(format!("its batch at offset {offset} is damaged: {why}")),
+        None => Err(format!("it returns no record at offset {offset}")),
     }
 }
 
@@ -235,6 +243,16 @@ mod tests {
                 .insert(NodeId(id), ReplicaEnd::from_last_batch(start, 10, last.clone()).unwrap());
         }
         assert_eq!(it.election(&[NodeId(1)]), elected(3, &[3, 2, 1]));
+    }
+
+    #[test]
+    fn damaged_batch_has_no_start() {
+        let batch = encode_data_batch(4, 2, 0, &[b"value"]);
+        assert_eq!(batch_start(0, batch.clone()), Ok(OffsetAndEpoch { offset: 4, epoch: 2 }));
+        let mut damaged = batch.to_vec();
+        // The format's version.
+        damaged[16] = 9;
+        assert!(batch_start(0, damaged.into()).unwrap_err().contains("offset 0 is damaged"));
     }
 
     #[test]

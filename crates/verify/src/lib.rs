@@ -20,5 +20,5 @@ mod removed;
 pub use comparer::{Cleanup, Comparer, Outcome};
 pub use contents::ReadRecords;
 pub use difference::{Difference, Findings, Held, Kind};
-pub use election::{Election, Leaderless, Obstacle, ReplicaEnd};
+pub use election::{Election, Leaderless, Obstacle, ReplicaEnd, batch_start};
 pub use endings::{Endings, Expiry};

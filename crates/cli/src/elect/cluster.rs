@@ -120,7 +120,7 @@ impl Cluster {
         let earliest = ends.values().filter_map(|it| it.epoch).min();
         for (id, end) in ends.clone().into_iter().filter(|(_, it)| it.epoch > earliest) {
             match self.replicas.first_batch(target, id, end.start.0) {
-                Ok(first) => first_batches.extend(first.map(|it| (id, it))),
+                Ok(first) => drop(first_batches.insert(id, first)),
                 Err(why) => {
                     ends.remove(&id);
                     failures.insert(id, why.to_string());
