@@ -42,6 +42,7 @@ mod secured;
 mod server;
 mod shared_name;
 mod slow_checks;
+mod slow_disk;
 mod static_roll;
 mod steps;
 mod storage;

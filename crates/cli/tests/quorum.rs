@@ -377,6 +377,8 @@ fn replacement_with_a_former_list_of_voters_must_find_the_quorum() {
     };
     let refusal = "could begin a second quorum";
     replace(&format!("127.0.0.1:{lost}")).assert_err(3, refusal);
+    let namesake = support::running::alone(&[]);
+    replace(&namesake.address).assert_err(3, refusal);
     assert!(!replace(&leader.address.replace("127.0.0.1", "localhost")).err.contains(refusal));
 }
 

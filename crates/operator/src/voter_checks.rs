@@ -98,6 +98,7 @@ impl RunningKafka {
 #[test]
 fn voter_that_cannot_vote_keeps_the_others_in_the_quorum() {
     use quorate_ops::health::TimedReport;
+    use quorate_ops::report::NodeReport;
     use quorate_protocol::messages::describe_quorum_response::{PartitionData, ReplicaState};
 
     let voter = |replica_id| ReplicaState {
@@ -106,15 +107,14 @@ fn voter_that_cannot_vote_keeps_the_others_in_the_quorum() {
         last_caught_up_timestamp: 1,
         ..Default::default()
     };
-    let may_go = |voters: i32, id| {
+    let may_go_next_to = |report: &NodeReport, voters: i32, id| {
         let described = PartitionData {
             leader_id: 1,
             current_voters: (1..=voters).map(voter).collect(),
             ..Default::default()
         };
         let mut quorum = ObservedQuorum::new("", BTreeMap::new(), &described, 1);
-        let mut broken = TimedReport::default();
-        broken.report.unwritable = Some("no inodes".to_owned());
+        let broken = TimedReport { report: report.clone(), ..Default::default() };
         quorum.reports.insert(NodeId(2), Ok(broken));
         let kafka = RunningKafka {
             controllers: Vec::new(),
@@ -125,6 +125,10 @@ fn voter_that_cannot_vote_keeps_the_others_in_the_quorum() {
         [Absence::Restart, Absence::Removal]
             .map(|it| kafka.check_reports(&kafka.quorum, NodeId(id), it).is_ok())
     };
+    let slow = NodeReport { slow_save_ms: Some(1_500), ..Default::default() };
+    assert_eq!([1, 3].map(|id| may_go_next_to(&slow, 3, id)), [[false, false], [true, true]]);
+    let broken = NodeReport { unwritable: Some("no inodes".to_owned()), ..Default::default() };
+    let may_go = |voters, id| may_go_next_to(&broken, voters, id);
     assert_eq!(
         [may_go(3, 3), may_go(3, 2), may_go(4, 3)],
         [[false, false], [true, true], [false, true]]

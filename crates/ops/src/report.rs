@@ -168,6 +168,8 @@ pub struct NodeReport {
     pub unwritable: Option<String>,
     /// How many milliseconds it needs to save a small file, if its disk is so slow that an election takes more than ten seconds.
     pub slow_save_ms: Option<u64>,
+    /// Whether its last save, or the running one, is that slow. A few seconds later, that is over, or `slow_save_ms` is set.
+    pub may_save_slowly: bool,
     /// The newest refused logins and registrations, each with its time in milliseconds since 1970.
     pub refusals: Vec<(i64, String)>,
     /// The settings of its file that must be the same on all controllers, by subject.

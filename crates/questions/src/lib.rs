@@ -95,11 +95,7 @@ pub fn check_stop_after_trial(
         return Ok(());
     }
     others_can_log_in(&observed.reports, id)?;
-    let needed = majority(observed.voters.len());
-    check_rest(observed, client, id, needed)?;
-    if id == observed.leader_id {
-        election_is_fast(&observed.reports, id, &stop_controller(observed, id).caught_up, needed)?;
-    }
+    check_rest(observed, client, id, majority(observed.voters.len()))?;
     migration_can_continue(&observed.reports, id)?;
     can_return(&observed.reports, id)?;
     check_leaders_call(observed, client, id)
@@ -134,10 +130,12 @@ pub fn check_rest(
     id: NodeId,
     needed: usize,
 ) -> Result<(), String> {
-    enough_can_vote(&observed.reports, &stop_controller(observed, id).caught_up, needed)?;
+    let rest = stop_controller(observed, id).caught_up;
+    enough_can_vote(&observed.reports, &rest, needed)?;
     if id != observed.leader_id {
         return Ok(());
     }
+    election_is_fast(&observed.reports, id, &rest, needed)?;
     election_keeps_migration(observed)?;
     let electors = electors(observed);
     can_elect(&electors, needed, &failed_between(observed, client, &electors, &electors))

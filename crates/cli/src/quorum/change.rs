@@ -215,13 +215,21 @@ pub fn check_addition(
         ));
     }
     // A new voter saves its epoch at once, and exits if that fails. The quorum may need it from then on.
-    let report =
-        questions::ask::<NodeReport>(&mut connection, Question::Report).unwrap_or_default();
-    match &report.unwritable {
+    loop {
+        let report =
+            questions::ask::<NodeReport>(&mut connection, Question::Report).unwrap_or_default();
+        if let Some(why) = &report.unwritable {
+            return Err(format!("controller {id} could not save a vote: {}", printable(why)));
+        }
         // An only voter needs the second one at once, and resigns while that saves its epoch.
-        None if observed.voters.len() == 1 => saves_slowly(id, &report).map_or(Ok(()), Err),
-        None => Ok(()),
-        Some(why) => Err(format!("controller {id} could not save a vote: {}", printable(why))),
+        if observed.voters.len() > 1 || !report.may_save_slowly {
+            return Ok(());
+        }
+        saves_slowly(id, &report).map_or(Ok(()), Err)?;
+        if quorum.is_over() {
+            return Err(format!("the disk of controller {id} has just been slow. Try again"));
+        }
+        quorum.pause();
     }
 }
 

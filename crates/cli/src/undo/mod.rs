@@ -84,7 +84,8 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
         }
     }
     if plan.moves_replicas() {
-        described = quorum.describe()?;
+        // The same leader is asked again, because reading the log may have taken long.
+        described.quorum = described.leader.describe_quorum()?;
         let silent = brokers_without_fetch(live.image(), &of_leader(&mut described));
         plan.obstacles.extend(leaves_only_silent_replicas(&plan, live.image(), &silent));
     }

@@ -13,22 +13,6 @@ use std::time::Duration;
 /// How often the directories are checked while nothing is saved.
 const IDLE_CHECK: Duration = Duration::from_secs(1);
 
-/// A mark takes two syncs, and an election about twenty. With slower saves, it takes more than ten seconds.
-const SLOW_SAVE: Duration = Duration::from_secs(1);
-
-/// How long the last saves took. A single slow one means nothing.
-#[derive(Default)]
-struct SaveTimes([Duration; 3]);
-
-impl SaveTimes {
-    /// Adds a save. Returns the fastest of the last ones, if even that was slow.
-    fn note(&mut self, took: Duration) -> Option<Duration> {
-        self.0.rotate_right(1);
-        self.0[0] = took;
-        self.0.into_iter().min().filter(|it| *it > SLOW_SAVE)
-    }
-}
-
 enum Job {
     Save(CommittedMark),
     /// Saves the last mark again if its file was deleted.
@@ -51,7 +35,6 @@ impl MarkThread {
         telemetry: Arc<Telemetry>,
     ) -> std::io::Result<MarkThread> {
         let (mut newest, mut is_saved) = (store.load().ok().flatten(), true);
-        let mut times = SaveTimes::default();
         MarkThread::start_with(move |mark, reads| {
             // The old mark would let a leader truncate the records that this process has just saved.
             let is_old = reads && newest.as_ref().is_some_and(|it| store.is_older_than(it));
@@ -63,12 +46,12 @@ impl MarkThread {
             // The mark may be out of date: a save that fails is repeated within a second.
             let is_due = mark.is_some() || !is_saved || is_old || store.is_missing();
             // Only a save shows that a slow disk has recovered, and an idle quorum has none.
-            let is_due = is_due || telemetry.slow_save.borrow().is_some();
+            let is_due = is_due || telemetry.save_times.borrow().was_last_slow();
             newest = mark.or(newest.take());
             let saved = newest.clone().filter(|_| is_due).map_or(Ok(()), |mark| {
                 let began = telemetry.clock.time();
                 store.save(mark)?;
-                telemetry.slow_save.send_replace(times.note(telemetry.clock.time().since(began)));
+                telemetry.save_times.send_modify(|it| it.note(telemetry.clock.time().since(began)));
                 Ok(())
             });
             is_saved = saved.is_ok();
@@ -170,13 +153,6 @@ mod tests {
         std::fs::remove_file(store.path()).unwrap();
         drop(marks);
         assert_eq!(store.load().unwrap(), Some(mark));
-    }
-
-    #[test]
-    fn disk_is_slow_after_three_slow_saves_and_until_a_fast_one() {
-        let mut times = SaveTimes::default();
-        let seen = [9_000, 1_200, 1_500, 5].map(|ms| times.note(Duration::from_millis(ms)));
-        assert_eq!(seen, [None, None, Some(Duration::from_millis(1_200)), None]);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use super::health::{hanging_write, missing_vote};
 use super::state::HttpState;
 use crate::driver::meter::CoreView;
+use crate::telemetry::save_times::SLOW_SAVE;
 use quorate_base::Now;
 use quorate_ops::report::{FencingReport, NodeReport};
 use quorate_ops::stop_node::{is_last_with_migration, voters_without_migration};
@@ -83,7 +84,9 @@ impl HttpState {
             not_renewed: risks.zip(view.as_deref()).and_then(|(it, view)| it.not_renewed(view)),
             unusable_file: of_metadata.or(of_login).or(files.forbidden_file),
             unwritable: self.unwritable(view.as_deref(), now),
-            slow_save_ms: telemetry.slow_save.borrow().and_then(|it| it.as_millis().try_into().ok()),
+            slow_save_ms: telemetry.save_times.borrow().always_slow().and_then(|it| it.as_millis().try_into().ok()),
+            may_save_slowly: telemetry.save_times.borrow().was_last_slow()
+                || telemetry.saving_since.borrow().is_some_and(|it| now.time.since(it) > SLOW_SAVE),
             ignored_acls: risks.map_or(0, |it| it.ignored_acls(&image)),
             values_at_risk: quorate_controller::decide::old_voters::values_at_risk(&image, &voters),
             refusals: telemetry.audit.refusals(),

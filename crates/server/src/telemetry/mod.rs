@@ -6,6 +6,7 @@ mod histogram;
 mod incidents;
 mod queues;
 mod requests;
+pub(crate) mod save_times;
 
 pub use disk_jobs::DiskJobs;
 pub use histogram::{Distribution, Histogram, Recent};
@@ -90,8 +91,8 @@ pub struct Telemetry {
     pub unusable_migration_file: tokio::sync::watch::Sender<Option<String>>,
     /// Why the committed offset or a vote cannot be saved.
     pub unwritable: tokio::sync::watch::Sender<Option<String>>,
-    /// How long a save of the committed offset takes, if that is always slow now.
-    pub slow_save: tokio::sync::watch::Sender<Option<std::time::Duration>>,
+    /// How long the last saves of the committed offset took.
+    pub save_times: tokio::sync::watch::Sender<save_times::SaveTimes>,
     /// Since when the committed offset is being saved, or the directories are being checked.
     pub saving_since: tokio::sync::watch::Sender<Option<quorate_base::Time>>,
     /// What waits for the core thread's helpers.
@@ -140,7 +141,7 @@ impl Telemetry {
             missing_file: tokio::sync::watch::Sender::default(),
             unusable_migration_file: tokio::sync::watch::Sender::default(),
             unwritable: tokio::sync::watch::Sender::default(),
-            slow_save: tokio::sync::watch::Sender::default(),
+            save_times: tokio::sync::watch::Sender::default(),
             saving_since: tokio::sync::watch::Sender::default(),
             queues: Queues::default(),
             requests: RequestStats::default(),

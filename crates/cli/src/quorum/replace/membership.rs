@@ -5,6 +5,7 @@ use super::directory::{Directories, refused};
 use super::last_copy::live_image;
 use crate::failure::Failure;
 use crate::peers;
+use crate::quorum::several::QuorumKey;
 use quorate_base::NodeId;
 use quorate_client::{DescribedQuorum, Quorum};
 use quorate_config::StorageConfig;
@@ -47,23 +48,19 @@ pub(super) fn check_configuration(
 pub(super) fn check_finds_quorum(
     file: &Path,
     config: &StorageConfig,
-    quorum: &Quorum,
+    (quorum, described): (&Quorum, &DescribedQuorum),
     view: &ObservedQuorum,
 ) -> Result<(), Failure> {
     if view.is_static() || config.static_voters.is_empty() {
         return Ok(());
     }
     let addresses = Vec::from_iter(peers::others(file, config)?.into_iter().map(|it| it.address));
-    let is_same = |it: &DescribedQuorum| {
-        it.cluster_id == view.cluster_id
-            && it.quorum.current_voters.iter().any(|it| it.replica_id == view.leader_id.0)
-            && it.quorum.current_voters.iter().all(|it| !it.replica_directory_id.is_zero())
-    };
     if quorum.addresses().iter().any(|it| addresses.contains(it)) {
         return Ok(());
     }
+    let key = QuorumKey::of(described);
     let of_file = Quorum::new(addresses, quorum.options().clone(), CONNECT_TIMEOUT);
-    if of_file.describe_each().into_iter().flat_map(|it| it.1).any(|it| is_same(&it)) {
+    if of_file.describe_each().into_iter().flat_map(|it| it.1).any(|it| QuorumKey::of(&it) == key) {
         return Ok(());
     }
     Err(refused(format!(

@@ -77,7 +77,7 @@ pub fn replace(args: &Parsed) -> Result<(), Failure> {
         preparation = prepare(args, &config, &local, &view, &quorum)?;
     }
     let Some(preparation) = preparation else { return finished(&config, &local, &view) };
-    check_finds_quorum(file, &config, &quorum, &view)?;
+    check_finds_quorum(file, &config, (&quorum, &described), &view)?;
     let listeners = advertised_listeners(file, &config, view.is_static())?;
     if !view.is_static() {
         check_listeners(&described, listeners.iter().map(|it| it.name.as_str()))
