@@ -36,7 +36,7 @@ pub enum BrokersCopy {
     },
     /// Committed records. The text says what shows that.
     Committed(String),
-    /// Its log is not the quorum's, and names the broker as a voter. So the broker could lead a quorum of its own.
+    /// Its log names the broker as the only voter, or as a voter of another quorum. So the broker could lead a quorum of its own.
     OwnQuorum,
 }
 
@@ -59,8 +59,10 @@ impl BrokersCopy {
         // Kafka cuts a log at its damage, but a recovery can fill the gap.
         let copy = continued(found, &[&own.log], None);
         let relation = compare_logs(&copy, &own.log);
-        // A broker that was once a voter passes that part of the quorum's log when it fetches it again.
-        if copy.names_voter(broker) && relation != Relation::Copies {
+        // A broker that was once a voter passes that part of the quorum's log when it fetches it again. As the only voter, it would
+        // elect itself there.
+        let is_alone = copy.voters.as_ref().is_some_and(|it| it.voters.len() == 1);
+        if copy.names_voter(broker) && (is_alone || relation != Relation::Copies) {
             return BrokersCopy::OwnQuorum;
         }
         if was_rebuilt_since(&own, copy.end.epoch) {

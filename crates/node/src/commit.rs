@@ -223,12 +223,17 @@ impl Node {
         self.snapshots.burst_until.take_if(|end| *end <= now.time);
         let size = self.committed().topics.partition_count() as u64 * SNAPSHOT_BYTES_PER_PARTITION;
         let waits = self.snapshots.burst_until.is_some() && self.snapshots.bytes < size;
-        let due = by_time || self.snapshots.bytes >= policy.max_bytes_between && !waits;
+        let for_broker = self.first_fetches.wants_snapshot(now.time);
+        let due =
+            for_broker || by_time || self.snapshots.bytes >= policy.max_bytes_between && !waits;
         let something_new = self.applied.end > self.snapshots.last.offset;
         // An open metadata transaction may still be aborted, and a snapshot must not contain half of it.
         let stable = !self.controller.in_transaction();
         if !due || !something_new || !stable || self.snapshots.writing || self.fatal.is_some() {
             return;
+        }
+        if for_broker {
+            self.first_fetches.snapshot_begins(now.time);
         }
         self.snapshots.writing = true;
         self.snapshots.at = now.time;

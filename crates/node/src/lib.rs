@@ -10,6 +10,7 @@ mod admission;
 mod commit;
 mod config;
 mod event;
+mod first_fetch;
 mod forwarded_changes;
 #[cfg(feature = "mutants")]
 mod mutants;

@@ -2,6 +2,7 @@ use crate::action::{Action, LogLevel};
 use crate::commit::{ReplayProgress, SnapshotSchedule};
 use crate::config::{NodeConfig, Recovered};
 use crate::event::{Event, RequestId};
+use crate::first_fetch::FirstFetches;
 use crate::forwarded_changes::ForwardedChanges;
 use crate::registration::Registration;
 use crate::tail::{Copies, LogTail};
@@ -38,6 +39,7 @@ pub struct Node {
     pub(crate) fatal: Option<String>,
     pub(crate) registration: Registration,
     pub(crate) forwarded: ForwardedChanges,
+    pub(crate) first_fetches: FirstFetches,
     /// The logins with which other voters fetched from this node, which may differ from this node's own, and their addresses.
     pub(crate) voter_users: Arc<BTreeMap<NodeId, (OwnLogin, std::net::IpAddr)>>,
     /// When a user of `quorate.controller.principals` last fetched with each id.
@@ -106,6 +108,7 @@ impl Node {
             fatal: None,
             registration: Registration::default(),
             forwarded: ForwardedChanges::default(),
+            first_fetches: FirstFetches::default(),
             voter_users: Arc::default(),
             controller_fetches: BTreeMap::new(),
             from_raft: raft_actions.into(),
@@ -135,6 +138,7 @@ impl Node {
             }
             Event::Cancelled { token } => {
                 self.forget_forwarded_change(token);
+                self.first_fetches.cancel(token);
                 self.step_controller(now, ControllerEvent::Cancelled { token });
                 self.step_raft(
                     now,
@@ -167,6 +171,7 @@ impl Node {
             }
             Event::SnapshotFailed { id, why } => {
                 self.snapshots.writing = false;
+                self.first_fetches.snapshot_failed(now.time);
                 let message = format!(
                     "cannot write snapshot {id}: {why}. No log is deleted; the next attempt is when the next \
                      snapshot is due"
@@ -241,6 +246,7 @@ impl Node {
             self.controller.next_timeout(),
             self.snapshot_timeout(),
             self.burst_timeout(),
+            self.first_fetches.next_timeout(),
             self.registration_timeout(),
             self.forwarded_change_timeout(),
         ]
@@ -324,6 +330,24 @@ impl Node {
         if let Some(response) = self.admit(now.time, &context, &request) {
             return self.from_controller.push_back(ControllerAction::Respond { token, response });
         }
+        let request = match request {
+            ControllerRequest::Fetch(fetch) => {
+                self.hold_first_fetch(now.time, token, &context, fetch).map(Into::into)
+            }
+            other => Some(other),
+        };
+        if let Some(request) = request {
+            self.pass_to_raft(now, token, context, request);
+        }
+    }
+
+    pub(crate) fn pass_to_raft(
+        &mut self,
+        now: Now,
+        token: RequestId,
+        context: RequestContext,
+        request: ControllerRequest,
+    ) {
         let Ok(mut request) = PeerRequest::try_from(AnyRequest::from(request)) else {
             unreachable!("raft handles exactly the APIs of its request type");
         };
@@ -407,10 +431,16 @@ impl Node {
                 continue;
             }
             let went_on = self.fatal.is_none()
-                && (self.advance(now, out) || self.note_partitions(now) || self.note_namesake(now));
+                && (self.advance(now, out)
+                    || self.note_partitions(now)
+                    || self.note_namesake(now)
+                    || self.release_first_fetches(now, out));
             if !went_on {
                 break;
             }
+        }
+        if self.first_fetches.wants_snapshot(now.time) {
+            self.snapshot_if_due(now, out);
         }
         for (token, response) in self.responses_to_forwarded_changes(now) {
             out.push(Action::Respond { token, response });

@@ -1,5 +1,6 @@
 //! The tests of this crate. They are one program, because each program takes seconds to compile and link.
 
+mod first_fetch;
 mod forwarded_changes;
 mod new_voters;
 mod single_voter;

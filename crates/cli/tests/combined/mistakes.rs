@@ -94,10 +94,24 @@ fn broker_that_would_lead_its_own_quorum_is_not_started() {
 /// The broker was voter 1. It has stopped while it fetched that part of the quorum's log again.
 #[test]
 fn former_voter_may_continue_to_fetch_the_log() {
-    let first = crate::support::running::alone(&[]);
+    restart_former_voter_on("part", |node| _ = node.await_broker(1));
+}
+
+#[test]
+fn former_only_voter_does_not_start_on_that_part_of_the_log() {
+    restart_former_voter_on("alone", |node| {
+        _ = node.await_text("log", "names the broker as a voter")
+    });
+}
+
+/// The folder `alone` has the log from before the second voter, and `part` the one from before the removal of the first.
+fn restart_former_voter_on(folder: &str, check: impl FnOnce(&Combined)) {
+    let (first, node) = (crate::support::running::alone(&[]), Combined::new());
+    let copy_log =
+        |to| node.shell(&format!("mkdir {to}; cp {}/__cl*/*.log {to}", first.node.dir().display()));
+    copy_log("alone");
     let second = crate::quorum::added(&first, 2);
-    let node = Combined::new();
-    node.shell(&format!("mkdir part; cp {}/__cl*/*.log part", first.node.dir().display()));
+    copy_log("part");
     let meta =
         quorate_storage::MetaProperties::load(&FileDisk, &first.node.dir()).unwrap().unwrap();
     let directory = format!("--directory-id={}", meta.directory_id.unwrap());
@@ -110,9 +124,9 @@ fn former_voter_may_continue_to_fetch_the_log() {
     says(quorate(&[&format[..], &["--no-initial-controllers"]].concat()), 0, "");
     let _server = node.start();
     let broker = node.await_broker(0);
-    node.shell("mv part data/__cluster_metadata-0");
+    node.shell(&format!("mv {folder} data/__cluster_metadata-0"));
     signal("-KILL", broker);
-    node.await_broker(1);
+    check(&node);
 }
 
 #[test]

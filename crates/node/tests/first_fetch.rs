@@ -1,0 +1,54 @@
+//! A broker that has partitions, but no metadata log, begins with a current snapshot.
+
+use quorate_base::Offset;
+use quorate_protocol::AnyResponse;
+use quorate_testkit::driver::{Driver, config, create_topic, fetch};
+use std::time::Duration;
+
+const BROKER: i32 = 11;
+
+fn with_topic() -> Driver {
+    let mut driver = Driver::start(config());
+    driver.broker(BROKER);
+    driver.ask(7, create_topic("t", 1, 1));
+    driver
+}
+
+/// The end of the snapshot that a replica is sent to, or -1.
+fn offered(response: &AnyResponse) -> Offset {
+    let AnyResponse::Fetch(response) = response else { panic!("{response:?}") };
+    response.responses[0].partitions[0].snapshot_id.end_offset
+}
+
+fn fetch_from_start(driver: &mut Driver, replica: i32) -> quorate_node::RequestId {
+    driver.send(17, fetch(replica, 0, driver.node.status().epoch, 0, -1))
+}
+
+#[test]
+fn empty_broker_with_partitions_gets_all_changes_in_one_snapshot() {
+    let mut driver = with_topic();
+    let other = fetch_from_start(&mut driver, 12);
+    assert_eq!(offered(&driver.responses[&other]), -1, "that one has nothing to lose");
+    let token = fetch_from_start(&mut driver, BROKER);
+    assert_eq!(offered(&driver.responses[&token]), driver.node.status().applied);
+
+    driver.ask(7, create_topic("later", 1, 1));
+    fetch_from_start(&mut driver, BROKER);
+    assert_eq!(driver.snapshots.len(), 1, "a repeated fetch needs no other snapshot");
+
+    // The broker has run, and has lost its log again.
+    let status = driver.node.status();
+    driver.send(17, fetch(BROKER, status.applied, status.epoch, status.epoch, -1));
+    let token = fetch_from_start(&mut driver, BROKER);
+    assert!(!driver.responses.contains_key(&token), "such snapshots have a pause between them");
+    driver.pass(Duration::from_secs(5));
+    assert!(offered(&driver.responses[&token]) >= status.applied);
+}
+
+#[test]
+fn failed_snapshot_keeps_no_broker_down() {
+    let mut driver = with_topic();
+    driver.snapshots_fail = true;
+    let token = fetch_from_start(&mut driver, BROKER);
+    assert_eq!(offered(&driver.responses[&token]), -1);
+}
