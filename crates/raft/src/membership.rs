@@ -57,12 +57,27 @@ impl AsFollower<'_> {
         if !may_join || !join_due || !self.is_caught_up() || self.broker_has_own_id {
             return false;
         }
+        if self.advertises(to) {
+            let (me, host, port) = (self.config.node_id, &to.host, to.port);
+            let why = format!(
+                "this controller does not join, because it advertises {host}:{port}, which is its leader's address. Correct \
+                 advertised.listeners"
+            );
+            self.warn_once_a_minute(cx, me, why);
+            return false;
+        }
         let (purpose, request) = match self.namesake() {
             None => (Purpose::JoinAdd, self.add_request()),
             Some(_) => (Purpose::FindNamesake, describe_request()),
         };
         self.send(cx, to.clone(), purpose, request);
         true
+    }
+
+    /// Kafka's leader would add a voter at its own address. It exits when it calls itself there.
+    fn advertises(&self, address: &PeerAddress) -> bool {
+        let mut own = self.config.listeners.iter();
+        own.any(|it| it.port == address.port && it.host.eq_ignore_ascii_case(&address.host))
     }
 
     /// The voter with this node's id and another directory.

@@ -23,6 +23,10 @@ use quorate_protocol::UnknownTags;
 use quorate_protocol::messages::describe_quorum_response::PartitionData;
 use quorate_protocol::own_tags::LAST_RECOVERY;
 
+/// `recover` and `restore` begin at the seconds since 2025. A lower value is a guess: Kafka 3.9 has no pre-vote, and leaves the gap of a
+/// recovery after three hours without a majority. It needs half a year to get this far.
+const LOWEST_REAL_RECOVERY: Epoch = 10_000_000;
+
 impl Raft {
     /// This log was not recovered in any epoch after this one.
     pub fn last_recovery(&self) -> Epoch {
@@ -80,6 +84,7 @@ impl Raft {
             self.is_leader() || matches!(&self.role, RoleState::Follower(it) if it.has_fetched);
         let is_too_early = !has_leader
             && self.was_recovered_since(epoch)
+            && self.last_recovery() >= LOWEST_REAL_RECOVERY
             && !mutated!(self, LeaksRecoveredEpoch | ElectsRestoredLog);
         epoch > 0 && (is_too_early || self.would_lift_former_voter(epoch))
     }

@@ -480,6 +480,15 @@ fn auto_join_does_not_replace_a_working_voter() {
 }
 
 #[test]
+fn controller_with_its_leaders_address_does_not_join() {
+    let setup = Setup { auto_join: true, host: "n2", ..in_log(&[2, 3].map(NodeId)) };
+    let mut observer = Following::start(setup);
+    observer.change(&[voter(2), voter(3)]);
+    observer.pass(10_000);
+    assert_eq!((observer.leader, &observer.others[..]), (NodeId(2), &[][..]));
+}
+
+#[test]
 fn auto_join_at_localhost_removes_no_voter() {
     let setup = Setup { auto_join: true, host: "localhost", ..in_log(&[2, 3].map(NodeId)) };
     let mut observer = Following::start(setup);

@@ -393,3 +393,14 @@ fn voter_keeps_acknowledged_records_that_a_recovery_gave_up() {
         assert_eq!(one.raft.leader().is_none(), refuses, "{told:?}");
     }
 }
+
+/// Both voters have their disks. The other one takes no request that is so far ahead, so it has to learn the epoch from a response.
+#[test]
+fn gap_that_kafkas_elections_have_left_is_not_hidden() {
+    for (later, is_shown) in [(5_101, true), (64_000_000, false)] {
+        let setup =
+            Setup { state: Some(epoch(later)), last_recovery: Some(later), ..Setup::default() };
+        let response = setup.start().0.vote(pre_vote(3, 4)).0;
+        assert_eq!(response.leader_epoch == later, is_shown, "{response:?}");
+    }
+}

@@ -177,7 +177,9 @@ fn only_voter_does_not_stop_for_an_unused_recovery() {
 #[test]
 fn recovered_voter_tells_its_epoch_only_with_a_leader() {
     let voters = vec![NodeId(1), NodeId(5)];
-    let (mut one, _) = start(Setup { voters, ..recovered(epoch(RECOVERY_EPOCH_MARGIN)) });
+    // A recovery begins at the seconds since 2025.
+    let last_recovery = Some(64_000_000);
+    let (mut one, _) = start(Setup { voters, last_recovery, ..recovered(epoch(64_000_000)) });
     let told = |one: &mut Replica| {
         let fetched = answered(&one.ask(18, PeerRequest::Fetch(fetch_by(key(-1), 4, 10, 4))));
         let (AnyResponse::Fetch(fetched), AnyResponse::BeginQuorumEpoch(begun)) =

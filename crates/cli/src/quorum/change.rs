@@ -20,6 +20,7 @@ use quorate_ops::voter_changes::{
 };
 use quorate_ops::{ObservedQuorum, majority};
 use quorate_protocol::messages::add_raft_voter_request::Listener;
+use quorate_protocol::messages::describe_quorum_response;
 use quorate_protocol::messages::{AddRaftVoterRequest, RemoveRaftVoterRequest};
 use quorate_protocol::{AnyRequest, AnyResponse, ErrorCode};
 use quorate_storage::{FileDisk, MetaProperties, read_properties};
@@ -165,6 +166,9 @@ pub fn add(args: &Parsed) -> Result<(), Failure> {
     check_addition(&quorum, &of_leader(&mut described), &voter)
         .map_err(|why| Failure { message: format!("refused, because {why}"), exit_code: 3 })?;
     let cannot = |why: String| Failure::failed(format!("cannot add {what}: {why}"));
+    let seen = of_leader(&mut described);
+    let runs = |id| seen.voters.get(&id).is_some_and(|it| seen.is_caught_up(it));
+    check_address_is_free(&voter, &described.nodes, runs).map_err(cannot)?;
     if args.has("dry-run") {
         check_as_leader(&quorum, &mut described, &voter).map_err(cannot)?;
         outln!("DRY RUN of adding {what}");
@@ -193,6 +197,28 @@ pub fn add(args: &Parsed) -> Result<(), Failure> {
         .map_err(|error| error.failure(&format!("add {what}")))?;
     outln!("Added {what}");
     Ok(())
+}
+
+/// Kafka's leader adds a voter at any address that responds, and exits when it calls itself there. A new voter may take the address of
+/// one that is gone.
+fn check_address_is_free(
+    voter: &NewVoter,
+    nodes: &[describe_quorum_response::Node],
+    runs: impl Fn(NodeId) -> bool,
+) -> Result<(), String> {
+    let Some(new) = voter.listeners.first() else { return Ok(()) };
+    let has_address = |node: &&describe_quorum_response::Node| {
+        node.listeners
+            .iter()
+            .any(|it| it.port == new.port && it.host.eq_ignore_ascii_case(&new.host))
+    };
+    let mut owners = nodes.iter().filter(has_address).map(|it| NodeId(it.node_id));
+    owners.find(|id| *id != voter.id && runs(*id)).map_or(Ok(()), |id| {
+        Err(format!(
+            "voter {id} runs, and has the address {}. Each voter needs an address of its own: check advertised.listeners",
+            host_port(&new.host, new.port)
+        ))
+    })
 }
 
 /// The checks that no leader makes, or only Quorate's.
@@ -453,4 +479,26 @@ fn voter_that_zookeeper_brokers_need_is_not_removed() {
     let refusal = |id| check_removal(&quorum, &observed, NodeId(id)).err().map(|it| it.message);
     assert!(refusal(2).is_some_and(|it| it.contains("ZooKeeper mode")));
     assert_eq!(refusal(3), None);
+}
+
+#[cfg(test)]
+#[test]
+fn address_of_a_running_voter_is_taken() {
+    let listener =
+        describe_quorum_response::Listener { host: "C1".into(), port: 9093, ..Default::default() };
+    let nodes = [describe_quorum_response::Node {
+        node_id: 1,
+        listeners: vec![listener],
+        ..Default::default()
+    }];
+    let is_free = |host: &str, runs| {
+        let listeners = vec![Listener { host: host.into(), port: 9093, ..Default::default() }];
+        let voter =
+            NewVoter { id: NodeId(2), directory_id: Uuid::ZERO, listeners, cluster_id: None };
+        check_address_is_free(&voter, &nodes, |_| runs).is_ok()
+    };
+    assert_eq!(
+        [is_free("c1", true), is_free("c1", false), is_free("c2", true)],
+        [false, true, true]
+    );
 }
