@@ -332,3 +332,37 @@ fn former_key_outlasts_the_kdc() -> TestResult<()> {
     listener.log_in(&valid)?;
     other.finish().and(kdc.finish())
 }
+
+#[test]
+fn former_key_is_kept_if_the_kdc_has_stopped_first() -> TestResult<()> {
+    let (kdc, other) = (Kdc::start()?, Kdc::start()?);
+    let settings = kdc.settings(SERVICE, "kafka");
+    let valid = ticket(&settings)?;
+    let conf = format!(
+        "[realms]\n{REALM} = {{\nkdc = 127.0.0.1:1\n}}\n[libdefaults]\ndefault_realm = {REALM}\n"
+    );
+    std::fs::write(kdc.path("krb5.conf"), conf).map_err(fault)?;
+    std::fs::rename(other.path("kafka"), kdc.path("kafka")).map_err(fault)?;
+    gets_no_ticket(&settings, "no KDC")?;
+    Listener::open(&settings)?.log_in(&valid)?;
+    other.finish().and(kdc.finish())
+}
+
+#[test]
+fn keytab_without_the_strongest_key_replaces_nothing() -> TestResult<()> {
+    let kdc = Kdc::start()?;
+    kdc.admin(&format!("ktadd -k both -e aes256-cts:normal,aes128-cts:normal {SERVICE}"))?;
+    let settings = kdc.settings(SERVICE, "both");
+    ticket(&settings)?;
+    // The file begins with two bytes, and each entry with its size.
+    let mut keytab = std::fs::read(kdc.path("both")).map_err(fault)?;
+    keytab.drain(2..6 + usize::from(u16::from_be_bytes([keytab[4], keytab[5]])));
+    std::fs::write(kdc.path("both"), keytab).map_err(fault)?;
+    let valid = ticket(&settings)?;
+    Listener::open(&settings)?.log_in(&valid)?;
+    let source = TicketSource::open(&settings).map_err(fault)?;
+    wait_for("it is reported", DEADLINE, || {
+        refused(source.unusable_file().map_or(Ok(()), Err), "lacks the strongest")
+    })?;
+    kdc.finish()
+}

@@ -45,6 +45,12 @@ impl Keytab {
         self.0[0].0
     }
 
+    /// Whether this has the newest version of the other keytab, but not its strongest key. The KDC encrypts tickets with that one.
+    pub fn lacks_strongest_key_of(&self, other: &Keytab) -> bool {
+        let ((version, own), (other_version, strongest)) = (&self.0[0], &other.0[0]);
+        version == other_version && own.key_type() < strongest.key_type()
+    }
+
     pub fn has_same_keys(&self, other: &Keytab) -> bool {
         let fingerprint =
             |(version, key): &(u32, Key)| (*version, key.checksum(Usage::TgsChecksum, &[]));

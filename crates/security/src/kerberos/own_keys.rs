@@ -28,6 +28,8 @@ pub(super) struct OwnKeys {
 struct State {
     in_file: Option<Arc<LoginKey>>,
     accepted: Option<Arc<LoginKey>>,
+    /// When the last ticket for `accepted` as the file's key expires, in seconds since 1970.
+    accepted_until: i64,
     /// The last content of the file that has failed where the former key worked.
     disproved: Option<Arc<LoginKey>>,
     fallback: Option<Fallback>,
@@ -59,10 +61,15 @@ impl OwnKeys {
             Err(why) => why,
         };
         let former = self.other_than(in_file.as_ref().ok());
-        let Some(Ok(verdict)) = former.map(|it| kdc.log_in(&self.client, &it)) else {
+        let Some(former) = former else { return Err(why) };
+        let verdict = kdc.log_in(&self.client, &former);
+        let mut state = self.state();
+        let Ok(verdict) = verdict else {
+            // No KDC has judged the file, and the tickets for the former key are still valid.
+            let ends = state.accepted_until;
+            state.fallback.get_or_insert_with(|| Fallback { why: why.clone(), ends });
             return Err(why);
         };
-        let mut state = self.state();
         if let Some(ticket) = verdict {
             state.fallback = Some(Fallback { why, ends: ticket.ends });
             state.disproved = in_file.ok().or(state.disproved.take());
@@ -78,6 +85,19 @@ impl OwnKeys {
 
     fn log_in_with_file(&self, kdc: &mut Kdc, key: Arc<LoginKey>) -> Result<Credential, String> {
         let (client, path, version) = (&self.client, &self.path, key.keytab.newest_version());
+        // A login needs only one of the keys.
+        if self
+            .state()
+            .accepted
+            .as_ref()
+            .is_some_and(|it| key.keytab.lacks_strongest_key_of(&it.keytab))
+        {
+            return Err(format!(
+                "{} lacks the strongest encryption type of key version {version} of {client}, which tickets for this process use; \
+                 export the keytab again with all types",
+                path.display()
+            ));
+        }
         let ticket = kdc.log_in(client, &key)?.ok_or_else(|| {
             format!(
                 "key version {version} of {client} in {} is not the key that the KDC has: the keytab \
@@ -88,6 +108,7 @@ impl OwnKeys {
         })?;
         let mut state = self.state();
         (state.accepted, state.fallback, state.disproved) = (Some(key), None, None);
+        state.accepted_until = ticket.ends;
         Ok(ticket)
     }
 
