@@ -7,7 +7,7 @@ use std::process::Command;
 /// The library of `cargo xtask slow-syncs`.
 const SLOW_SYNCS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../xtask/src/slow_syncs.c");
 
-/// The command begins after the first slow save, so it has to wait for the next ones.
+/// The command begins during the first slow save, so it has to wait for the next ones.
 #[test]
 fn slow_disk_does_not_become_the_second_voter() {
     let home = tempfile::tempdir().unwrap();

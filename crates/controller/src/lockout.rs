@@ -37,13 +37,10 @@ fn logins<'a>(
 }
 
 /// The users with which a voter may log in that this node has not heard from: all in `quorate.controller.principals`.
-fn users_of_unseen_voters<'a>(
-    config: &'a ControllerConfig,
-    raft: &RaftView,
-) -> impl Iterator<Item = &'a Principal> {
+fn users_of_unseen_voters<'a>(config: &'a ControllerConfig, raft: &RaftView) -> &'a [Principal] {
     let is_unseen = |id: &NodeId| *id != config.node_id && !raft.users.contains_key(id);
     let authorizer = config.authorizer.as_ref().filter(|_| raft.voters.iter().any(is_unseen));
-    authorizer.into_iter().flat_map(|it| &it.controllers)
+    authorizer.map_or(&[], |it| &it.controllers)
 }
 
 /// Whether a change of ACLs denies a controller's user what the quorum needs, and did not before. Returns the reason, and what

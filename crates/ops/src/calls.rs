@@ -92,6 +92,36 @@ pub fn can_rejoin(electors: &[NodeId], failed: &FailedCalls) -> Result<(), Strin
     }
 }
 
+/// Fails if the quorum would depend on a follower's old connection while the follower `id` is stopped. `failed` has only the followers'
+/// calls to the leader. If `id` has the same fault, its restart may be the repair.
+pub fn rest_can_reconnect(
+    id: NodeId,
+    electors: &[NodeId],
+    needed: usize,
+    failed: &FailedCalls,
+) -> Result<(), String> {
+    let works = |voter: NodeId| failed.keys().all(|(from, _)| *from != voter);
+    // The leader counts too.
+    let rest = 1 + electors.iter().filter(|it| **it != id && works(**it)).count();
+    match problems(failed).next() {
+        Some(why) if works(id) && rest < needed => Err(format!(
+            "the quorum would depend on a follower that cannot open a new connection to the leader. {why}. Repair that one first"
+        )),
+        _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+#[test]
+fn follower_stays_while_the_other_one_has_only_its_old_connection() {
+    let [leader, two, three, four, five] = [1, 2, 3, 4, 5].map(NodeId);
+    let failed = |from: &[NodeId]| from.iter().map(|it| ((*it, leader), String::new())).collect();
+    let may_stop =
+        |from: &[NodeId]| rest_can_reconnect(two, &[two, three], 2, &failed(from)).is_ok();
+    assert_eq!([&[][..], &[two], &[three], &[two, three]].map(may_stop), [true, true, false, true]);
+    assert!(rest_can_reconnect(two, &[two, three, four, five], 3, &failed(&[three])).is_ok());
+}
+
 #[cfg(test)]
 #[test]
 fn successor_needs_calls_in_both_directions() {

@@ -162,13 +162,15 @@ pub struct NodeReport {
     pub values_at_risk: Option<String>,
     /// Why it gets no new ticket or token.
     pub not_renewed: Option<String>,
+    /// Which controller has rejected its newest token. It would forget the previous one at a restart.
+    pub rejected_token: Option<String>,
     /// Why it could not start with its metadata files, stores or keytabs as they are now.
     pub unusable_file: Option<String>,
     /// Why it cannot write in its log directory: that fails, or hangs.
     pub unwritable: Option<String>,
     /// How many milliseconds it needs to save a small file, if its disk is so slow that an election takes more than ten seconds.
     pub slow_save_ms: Option<u64>,
-    /// Whether its last save, or the running one, is that slow. A few seconds later, that is over, or `slow_save_ms` is set.
+    /// Whether its last save or the running one is that slow, or its first one still runs. A few seconds later, that is over, or `slow_save_ms` is set.
     pub may_save_slowly: bool,
     /// The newest refused logins and registrations, each with its time in milliseconds since 1970.
     pub refusals: Vec<(i64, String)>,

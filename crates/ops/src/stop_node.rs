@@ -21,7 +21,8 @@ pub fn others_can_log_in(reports: &Reports, id: NodeId) -> Result<(), String> {
 /// The settings for the next start of `id` were tried, and work. Drops the failures that then no longer forbid its restart. Its
 /// unusable files still count: the trial may have another user or environment than the server.
 pub fn drop_repaired(reports: &mut Reports, id: NodeId, leader: NodeId) {
-    let Some(Ok(TimedReport { report: own, .. })) = reports.get(&id) else { return };
+    let Some(Ok(TimedReport { report: own, .. })) = reports.get_mut(&id) else { return };
+    own.rejected_token = None;
     // After a shared secret has changed, all fail until they restart. A follower's restart needs no election.
     if own.not_renewed.is_some() && id != leader {
         reports.values_mut().flatten().for_each(|it| it.report.not_renewed = None);
@@ -100,7 +101,8 @@ pub fn voters_are_known(observed: &ObservedQuorum, id: NodeId) -> Result<(), Str
 
 /// Fails if this controller could not start again.
 pub fn can_return(reports: &Reports, id: NodeId) -> Result<(), String> {
-    let why = reports.get(&id).and_then(|it| it.as_ref().ok()?.report.unusable_file.as_ref());
+    let report = reports.get(&id).and_then(|it| Some(&it.as_ref().ok()?.report));
+    let why = report.and_then(|it| it.unusable_file.as_ref().or(it.rejected_token.as_ref()));
     why.map_or(Ok(()), |why| {
         Err(format!("controller {id} could not start again: {why}. Repair that first"))
     })
@@ -310,6 +312,15 @@ mod tests {
             };
             assert_eq!([0, 1, 2].map(may_restart), [failing == 1, fails(1), fails(2)]);
         }
+    }
+
+    #[test]
+    fn rejected_token_allows_only_a_restart_with_settings_that_work() {
+        let rejected_token = Some("voter 1 has rejected its newest token".to_owned());
+        let mut reports = with(2, NodeReport { rejected_token, ..Default::default() });
+        assert!(can_return(&reports, NodeId(2)).is_err());
+        drop_repaired(&mut reports, NodeId(2), NodeId(1));
+        assert!(can_return(&reports, NodeId(2)).is_ok());
     }
 
     #[test]

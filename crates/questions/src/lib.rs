@@ -4,7 +4,7 @@
 
 use quorate_base::NodeId;
 use quorate_client::{Connection, Options};
-use quorate_ops::calls::{FailedCalls, can_elect, can_rejoin, electors};
+use quorate_ops::calls::{FailedCalls, can_elect, can_rejoin, electors, rest_can_reconnect};
 use quorate_ops::health::TimedReport;
 use quorate_ops::names::printable;
 use quorate_ops::report::{NoReport, NodeReport, Question, field, tagged};
@@ -78,11 +78,7 @@ pub fn failed_between(
 
 /// Fails if the controllers report a reason not to stop this voter.
 pub fn check_stop(observed: &ObservedQuorum, client: &Options, id: NodeId) -> Result<(), String> {
-    let electors = electors(observed);
-    if electors.contains(&id) {
-        can_rejoin(&electors, &failed_between(observed, client, &electors, &[observed.leader_id]))?;
-    }
-    check_stop_after_trial(observed, client, id)
+    check_stop_with(observed, client, id, can_rejoin)
 }
 
 /// The same if a call to the leader has worked with the settings for the voter's next start.
@@ -91,11 +87,27 @@ pub fn check_stop_after_trial(
     client: &Options,
     id: NodeId,
 ) -> Result<(), String> {
+    check_stop_with(observed, client, id, |_, _| Ok(()))
+}
+
+/// `can_rejoin` gets the followers, and their failed calls to the leader.
+fn check_stop_with(
+    observed: &ObservedQuorum,
+    client: &Options,
+    id: NodeId,
+    can_rejoin: fn(&[NodeId], &FailedCalls) -> Result<(), String>,
+) -> Result<(), String> {
+    let (electors, needed) = (electors(observed), majority(observed.voters.len()));
+    if electors.contains(&id) {
+        let failed = failed_between(observed, client, &electors, &[observed.leader_id]);
+        can_rejoin(&electors, &failed)?;
+        rest_can_reconnect(id, &electors, needed, &failed)?;
+    }
     if !observed.voters.contains_key(&id) {
         return Ok(());
     }
     others_can_log_in(&observed.reports, id)?;
-    check_rest(observed, client, id, majority(observed.voters.len()))?;
+    check_rest(observed, client, id, needed)?;
     migration_can_continue(&observed.reports, id)?;
     can_return(&observed.reports, id)?;
     check_leaders_call(observed, client, id)

@@ -313,7 +313,6 @@ impl TokenSource {
         why.map(|why| format!("it cannot use its token file: {why}"))
             .or_else(|| self.unusable_store())
             .or_else(|| self.unresolved_name())
-            .or_else(|| self.rejection())
     }
 
     fn unresolved_name(&self) -> Option<String> {
@@ -329,8 +328,8 @@ impl TokenSource {
         Some(format!("it cannot use a store in sasl.jaas.config for the issuer of tokens: {why}"))
     }
 
-    /// A restart would forget the previous token.
-    fn rejection(&self) -> Option<String> {
+    /// Says which host has just rejected the newest token. A restart would forget the previous one, but new settings may be the repair.
+    pub fn rejection(&self) -> Option<String> {
         let mut renewals = lock(&self.renewals);
         renewals.forget_old(Instant::now());
         let (host, _) = renewals.get_previous.first_key_value()?;

@@ -154,7 +154,12 @@ impl Risks {
         ))
     }
 
-    fn expiring_token(&self, now_ms: i64) -> Option<String> {
+    /// Why a restart with the same settings would leave this controller without a token that works.
+    pub(crate) fn rejected_token(&self) -> Option<String> {
+        self.login.token()?.rejection()
+    }
+
+    pub(crate) fn expiring_token(&self, now_ms: i64) -> Option<String> {
         let ends_ms = self.login.token()?.overdue(now_ms / 1000)?.saturating_mul(1000);
         Some(format!(
             "the token of this controller {}, and there is no newer one. After that time, new connections to other controllers fail. \

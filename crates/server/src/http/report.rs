@@ -3,7 +3,6 @@
 use super::health::{hanging_write, missing_vote};
 use super::state::HttpState;
 use crate::driver::meter::CoreView;
-use crate::telemetry::save_times::SLOW_SAVE;
 use quorate_base::Now;
 use quorate_ops::report::{FencingReport, NodeReport};
 use quorate_ops::stop_node::{is_last_with_migration, voters_without_migration};
@@ -29,6 +28,7 @@ impl HttpState {
         let of_login = telemetry.certificates.unusable_file.borrow().clone().or(of_migration);
         let voters =
             Vec::from_iter(view.iter().flat_map(|it| &it.node.quorum.voters).map(|it| it.key.id));
+        let saving = telemetry.saving_since.borrow().map(|it| now.time.since(it));
         NodeReport {
             node_id: Some(self.identity.node_id),
             no_vote: view
@@ -81,12 +81,12 @@ impl HttpState {
             is_needed_by_zookeeper_brokers: migration.is_needed_by_brokers(now.time),
             is_last_with_migration: is_last_with_migration(&image, &voters, self.identity.node_id),
             voters_without_migration: voters_without_migration(&image, &voters),
-            not_renewed: risks.zip(view.as_deref()).and_then(|(it, view)| it.not_renewed(view)),
+            not_renewed: risks.zip(view.as_deref()).and_then(|(it, view)| it.not_renewed(view).or_else(|| it.expiring_token(now.wall_ms))),
+            rejected_token: risks.and_then(|it| it.rejected_token()),
             unusable_file: of_metadata.or(of_login).or(files.forbidden_file),
             unwritable: self.unwritable(view.as_deref(), now),
             slow_save_ms: telemetry.save_times.borrow().always_slow().and_then(|it| it.as_millis().try_into().ok()),
-            may_save_slowly: telemetry.save_times.borrow().was_last_slow()
-                || telemetry.saving_since.borrow().is_some_and(|it| now.time.since(it) > SLOW_SAVE),
+            may_save_slowly: telemetry.save_times.borrow().is_doubtful(saving),
             ignored_acls: risks.map_or(0, |it| it.ignored_acls(&image)),
             values_at_risk: quorate_controller::decide::old_voters::values_at_risk(&image, &voters),
             refusals: telemetry.audit.refusals(),

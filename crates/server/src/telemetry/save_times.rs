@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// That save takes two syncs, and an election about twenty. With slower saves, it takes more than ten seconds.
-pub const SLOW_SAVE: Duration = Duration::from_secs(1);
+const SLOW_SAVE: Duration = Duration::from_secs(1);
 
 /// How long the last saves took, the newest first.
 #[derive(Debug, Default)]
@@ -19,6 +19,12 @@ impl SaveTimes {
     /// One slow save means nothing yet. The next ones decide.
     pub fn was_last_slow(&self) -> bool {
         self.0[0] > SLOW_SAVE
+    }
+
+    /// Whether the next saves have to show the speed of the disk. `running` is the age of a save that has not ended.
+    pub fn is_doubtful(&self, running: Option<Duration>) -> bool {
+        let is_first = self.0[0].is_zero();
+        self.was_last_slow() || running.is_some_and(|it| is_first || it > SLOW_SAVE)
     }
 
     /// The fastest of the last saves, if even that was slow.
