@@ -13,25 +13,27 @@ use quorate_protocol::messages::FetchRequest;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// A snapshot that hangs must not keep a broker down for good.
-const WAIT_MAX: Duration = Duration::from_secs(60);
+/// A snapshot that hangs must not keep a broker down. Kafka's broker gives up its start after a minute.
+const WAIT_MAX: Duration = Duration::from_secs(30);
+/// How long a snapshot stays good enough for a broker that repeats its first fetch. A later one may be from its next start.
+const REPEAT_WITHIN: Duration = Duration::from_secs(20);
 /// The time between two such snapshots. Otherwise one client could fill the disk with them.
 const PAUSE: Duration = Duration::from_secs(5);
 
-/// The brokers that have fetched from offset 0 in this leader's term, and not from a later one since.
+/// The fetches from offset 0 that wait, and their brokers.
 #[derive(Debug, Default)]
 pub(crate) struct FirstFetches {
-    brokers: BTreeMap<NodeId, Wanted>,
     held: BTreeMap<RequestId, (RequestContext, FetchRequest)>,
+    brokers: BTreeMap<NodeId, Wanted>,
     next_snapshot_at: Option<Time>,
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Wanted {
-    /// A snapshot that reaches `end`, which only the active controller knows.
-    Snapshot { end: Option<Offset>, until: Time },
-    /// The broker gets what there is.
-    Nothing,
+struct Wanted {
+    /// The offset that a snapshot has to reach. `None` once the broker gets what there is.
+    snapshot_end: Option<Offset>,
+    /// When that state ends.
+    until: Time,
 }
 
 impl FirstFetches {
@@ -41,17 +43,15 @@ impl FirstFetches {
 
     /// No broker waits for another attempt.
     pub(crate) fn snapshot_failed(&mut self, now: Time) {
-        for wanted in self.brokers.values_mut() {
-            if let Wanted::Snapshot { until, .. } = wanted {
-                *until = now;
-            }
-        }
+        self.brokers
+            .values_mut()
+            .filter(|it| it.snapshot_end.is_some())
+            .for_each(|it| it.until = now);
     }
 
     /// Whether a broker waits for a snapshot that may be written now.
     pub(crate) fn wants_snapshot(&self, now: Time) -> bool {
-        self.brokers.values().any(|it| matches!(it, Wanted::Snapshot { end: Some(_), .. }))
-            && self.next_snapshot_at.is_none_or(|it| it <= now)
+        self.first_deadline().is_some() && self.next_snapshot_at.is_none_or(|it| it <= now)
     }
 
     pub(crate) fn snapshot_begins(&mut self, now: Time) {
@@ -59,61 +59,25 @@ impl FirstFetches {
     }
 
     pub(crate) fn next_timeout(&self) -> Option<(Time, &'static str)> {
-        let end = |it: &Wanted| match it {
-            Wanted::Snapshot { until, .. } => Some(*until),
-            Wanted::Nothing => None,
-        };
-        let first = self.brokers.values().filter_map(end).min()?;
+        let first = self.first_deadline()?;
         Some((first.min(self.next_snapshot_at.unwrap_or(first)), "a snapshot for an empty broker"))
     }
-}
 
-impl Node {
-    /// Keeps a fetch that may have to wait for a snapshot. Returns any other.
-    pub(crate) fn hold_first_fetch(
-        &mut self,
-        now: Time,
-        token: RequestId,
-        context: &RequestContext,
-        fetch: FetchRequest,
-    ) -> Option<FetchRequest> {
-        let id = fetch.fetching_replica();
-        if fetch.topics.iter().flat_map(|it| &it.partitions).any(|it| it.fetch_offset != 0) {
-            self.first_fetches.brokers.remove(&id);
-            return Some(fetch);
-        }
-        if !self.raft.is_leader()
-            || self.raft.voters().get(id).is_some()
-            || fetch
-                .cluster_id
-                .as_ref()
-                .is_some_and(|it| it.as_str() != self.config.raft.cluster_id)
-            || self.committed().topics.count_on_broker(id) == 0
-        {
-            return Some(fetch);
-        }
-        let wanted = Wanted::Snapshot { end: None, until: now + WAIT_MAX };
-        self.first_fetches.brokers.entry(id).or_insert(wanted);
-        self.first_fetches.held.insert(token, (context.clone(), fetch));
-        None
+    fn first_deadline(&self) -> Option<Time> {
+        self.brokers.values().filter(|it| it.snapshot_end.is_some()).map(|it| it.until).min()
     }
 
-    /// Passes the fetches to raft that need not wait any more. True if there was one.
-    pub(crate) fn release_first_fetches(&mut self, now: Now, out: &mut Vec<Action>) -> bool {
-        let (applied, written) =
-            (self.is_active().then_some(self.applied.end), self.snapshots.last);
-        let all = &mut self.first_fetches;
-        all.next_snapshot_at.take_if(|it| *it <= now.time);
-        if !self.raft.is_leader() {
-            all.brokers.clear();
-        }
-        for (id, wanted) in &mut all.brokers {
-            let Wanted::Snapshot { end, until } = wanted else { continue };
-            *end = end.or(applied);
-            if end.is_some_and(|it| it <= written.offset) {
-                *wanted = Wanted::Nothing;
-            } else if *until <= now.time {
-                *wanted = Wanted::Nothing;
+    /// Ends the waits that are over. `written` is the end of the newest snapshot.
+    fn update(&mut self, now: Time, written: Offset, out: &mut Vec<Action>) {
+        self.next_snapshot_at.take_if(|it| *it <= now);
+        self.brokers.retain(|_, it| it.snapshot_end.is_some() || now < it.until);
+        for (id, wanted) in &mut self.brokers {
+            let Some(end) = wanted.snapshot_end else { continue };
+            if end > written && now < wanted.until {
+                continue;
+            }
+            *wanted = Wanted { snapshot_end: None, until: now + REPEAT_WITHIN };
+            if end > written {
                 let message = format!(
                     "broker {id} has no metadata log, and no current snapshot could be written for it. It may set aside the folders \
                      of recent partitions as *-stray. Look for those before it leads them"
@@ -121,9 +85,65 @@ impl Node {
                 out.push(Action::Log { level: LogLevel::Warn, message });
             }
         }
-        let is_waiting = |id| matches!(all.brokers.get(&id), Some(Wanted::Snapshot { .. }));
+    }
+}
+
+impl Node {
+    /// Keeps a fetch that may have to wait for a snapshot. Returns any other.
+    pub(crate) fn hold_first_fetch(
+        &mut self,
+        token: RequestId,
+        context: &RequestContext,
+        fetch: FetchRequest,
+    ) -> Option<FetchRequest> {
+        let id = fetch.fetching_replica();
+        let partitions = || fetch.topics.iter().flat_map(|it| &it.partitions);
+        if partitions().any(|it| it.fetch_offset != 0) {
+            self.first_fetches.brokers.remove(&id);
+            return Some(fetch);
+        }
+        let own_cluster = &self.config.raft.cluster_id;
+        let is_refused = partitions().any(|it| it.current_leader_epoch != self.raft.epoch())
+            || fetch.cluster_id.as_ref().is_some_and(|it| it.as_str() != own_cluster);
+        if is_refused || !self.may_have_partitions(id) {
+            return Some(fetch);
+        }
+        self.first_fetches.held.insert(token, (context.clone(), fetch));
+        None
+    }
+
+    /// Whether this node leads, and the fetching replica may be a broker with partitions. A leader that has just started knows that
+    /// only after its replay. It holds no unknown replica before its first commit, which may need that one.
+    fn may_have_partitions(&self, id: NodeId) -> bool {
+        let is_replaying = || {
+            self.raft.voters().len() == 1
+                || self.high_watermark.is_some_and(|it| it > self.applied.end)
+        };
+        self.raft.is_leader()
+            && id.0 >= 0
+            && self.raft.voters().get(id).is_none()
+            && (self.committed().topics.count_on_broker(id) > 0
+                || !self.is_active() && is_replaying())
+    }
+
+    /// Passes the fetches to raft that need not wait any more. True if there was one.
+    pub(crate) fn release_first_fetches(&mut self, now: Now, out: &mut Vec<Action>) -> bool {
+        let mut all = std::mem::take(&mut self.first_fetches);
+        if !self.is_active() {
+            all.brokers.clear();
+        }
+        let written = self.snapshots.last.offset;
+        all.update(now.time, written, out);
+        let must_wait = |id, brokers: &mut BTreeMap<NodeId, Wanted>| {
+            let snapshot_end = Some(self.applied.end).filter(|it| *it > written);
+            let wanted = Wanted { snapshot_end, until: now.time + WAIT_MAX };
+            self.may_have_partitions(id)
+                && (!self.is_active() || brokers.entry(id).or_insert(wanted).snapshot_end.is_some())
+        };
         let free =
-            Vec::from_iter(all.held.extract_if(.., |_, it| !is_waiting(it.1.fetching_replica())));
+            all.held.extract_if(.., |_, it| !must_wait(it.1.fetching_replica(), &mut all.brokers));
+        let free = Vec::from_iter(free);
+        self.first_fetches = all;
         let has_released = !free.is_empty();
         for (token, (context, fetch)) in free {
             self.pass_to_raft(now, token, context, fetch.into());

@@ -332,7 +332,7 @@ impl Node {
         }
         let request = match request {
             ControllerRequest::Fetch(fetch) => {
-                self.hold_first_fetch(now.time, token, &context, fetch).map(Into::into)
+                self.hold_first_fetch(token, &context, fetch).map(Into::into)
             }
             other => Some(other),
         };

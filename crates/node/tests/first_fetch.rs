@@ -52,3 +52,15 @@ fn failed_snapshot_keeps_no_broker_down() {
     let token = fetch_from_start(&mut driver, BROKER);
     assert_eq!(offered(&driver.responses[&token]), -1);
 }
+
+/// The broker has died before it fetched anything else.
+#[test]
+fn later_first_fetch_gets_a_later_snapshot() {
+    let mut driver = with_topic();
+    fetch_from_start(&mut driver, BROKER);
+    driver.ask(7, create_topic("later", 1, 1));
+    let end = driver.node.status().applied;
+    driver.pass(Duration::from_secs(21));
+    let token = fetch_from_start(&mut driver, BROKER);
+    assert!(offered(&driver.responses[&token]) >= end);
+}

@@ -2,6 +2,7 @@
 
 mod busy_leader;
 mod early_takeover;
+mod new_leader;
 
 use quorate_base::{NodeId, Now, Offset, OffsetAndEpoch, ReplicaKey, Time, Uuid};
 use quorate_controller::{AuthorizerConfig, OwnLogin, Principal, RequestContext};
