@@ -176,7 +176,7 @@ impl Health {
             let why = it.report.migration_problem.iter();
             self.problems
                 .extend(why.map(|why| format!("{why}. The log of controller {id} says why")));
-            let why = it.report.unusable_file.iter();
+            let why = it.report.unusable_file.iter().chain(&it.report.rejected_token);
             self.problems.extend(
                 why.map(|why| format!("Controller {id} runs, but could not start again: {why}")),
             );

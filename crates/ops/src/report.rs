@@ -162,7 +162,9 @@ pub struct NodeReport {
     pub values_at_risk: Option<String>,
     /// Why it gets no new ticket or token.
     pub not_renewed: Option<String>,
-    /// Which controller has rejected its newest token. It would forget the previous one at a restart.
+    /// The voters whose hosts have rejected its newest token. It reaches them only until the previous one expires.
+    pub rejected_by: Vec<NodeId>,
+    /// A sentence about that rejection. It would forget the previous one at a restart.
     pub rejected_token: Option<String>,
     /// Why it could not start with its metadata files, stores or keytabs as they are now.
     pub unusable_file: Option<String>,

@@ -13,8 +13,13 @@ use std::collections::BTreeMap;
 /// Fails if another controller may be unable to open the connections that an election needs.
 pub fn others_can_log_in(reports: &Reports, id: NodeId) -> Result<(), String> {
     let mut others = reports.iter().filter(|(other, _)| **other != id);
-    let failing = others
-        .find_map(|(other, it)| Some((other, it.as_ref().ok()?.report.not_renewed.as_ref()?)));
+    let failing = others.find_map(|(other, it)| {
+        let report = &it.as_ref().ok()?.report;
+        // If only `id` rejects the token, its restart may be the repair.
+        let is_rejected = report.rejected_by.iter().any(|by| ![id, *other].contains(by));
+        let rejection = report.rejected_token.as_ref().filter(|_| is_rejected);
+        Some((other, report.not_renewed.as_ref().or(rejection)?))
+    });
     failing.map_or(Ok(()), |(other, why)| Err(format!("controller {other} says: {why}")))
 }
 
@@ -22,10 +27,12 @@ pub fn others_can_log_in(reports: &Reports, id: NodeId) -> Result<(), String> {
 /// unusable files still count: the trial may have another user or environment than the server.
 pub fn drop_repaired(reports: &mut Reports, id: NodeId, leader: NodeId) {
     let Some(Ok(TimedReport { report: own, .. })) = reports.get_mut(&id) else { return };
-    own.rejected_token = None;
+    let was_rejected = own.rejected_token.take().is_some();
     // After a shared secret has changed, all fail until they restart. A follower's restart needs no election.
-    if own.not_renewed.is_some() && id != leader {
-        reports.values_mut().flatten().for_each(|it| it.report.not_renewed = None);
+    if (own.not_renewed.is_some() || was_rejected) && id != leader {
+        for it in reports.values_mut().flatten() {
+            (it.report.not_renewed, it.report.rejected_token) = (None, None);
+        }
     }
 }
 
@@ -321,6 +328,13 @@ mod tests {
         assert!(can_return(&reports, NodeId(2)).is_err());
         drop_repaired(&mut reports, NodeId(2), NodeId(1));
         assert!(can_return(&reports, NodeId(2)).is_ok());
+    }
+
+    #[test]
+    fn rejected_token_forbids_each_other_stop_but_that_of_the_rejecting_voter() {
+        let (rejected_token, rejected_by) = (Some(String::new()), vec![NodeId(1)]);
+        let reports = with(2, NodeReport { rejected_token, rejected_by, ..Default::default() });
+        assert_eq!([1, 3].map(|id| others_can_log_in(&reports, NodeId(id)).is_ok()), [true, false]);
     }
 
     #[test]

@@ -339,6 +339,13 @@ impl TokenSource {
         ))
     }
 
+    /// Whether this host has just rejected the newest token.
+    pub fn is_rejected_by(&self, host: &str) -> bool {
+        let mut renewals = lock(&self.renewals);
+        renewals.forget_old(Instant::now());
+        renewals.get_previous.contains_key(host)
+    }
+
     /// A previous token, if this host has just rejected the newest one.
     pub fn previous_for(&self, host: &str) -> Option<Secret> {
         let mut renewals = lock(&self.renewals);

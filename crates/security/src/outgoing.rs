@@ -92,9 +92,9 @@ impl ClientSecurity {
         }
     }
 
-    /// Why the token, or the ticket for this host, could not be renewed, or why the new token is of no use. The old one may still be valid.
+    /// Why the token, or the ticket for this host, could not be renewed. The old one may still be valid.
     pub fn renewal_failure(&self, host: &str) -> Option<String> {
-        let of_token = self.token.as_ref().and_then(|it| it.failure().or_else(|| it.rejection()));
+        let of_token = self.token.as_ref().and_then(TokenSource::failure);
         of_token.or_else(|| self.tickets.as_ref()?.failure(host))
     }
 

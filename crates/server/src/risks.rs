@@ -159,6 +159,16 @@ impl Risks {
         self.login.token()?.rejection()
     }
 
+    /// The voters whose hosts have rejected the newest token.
+    pub(crate) fn rejecting_voters(&self, view: &CoreView) -> Vec<NodeId> {
+        let rejects = |host: &str| self.login.token().is_some_and(|it| it.is_rejected_by(host));
+        let voters = view.node.quorum.voters.iter();
+        voters
+            .filter(|it| it.listeners.iter().any(|at| rejects(&at.host)))
+            .map(|it| it.key.id)
+            .collect()
+    }
+
     pub(crate) fn expiring_token(&self, now_ms: i64) -> Option<String> {
         let ends_ms = self.login.token()?.overdue(now_ms / 1000)?.saturating_mul(1000);
         Some(format!(

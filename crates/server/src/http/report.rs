@@ -82,6 +82,7 @@ impl HttpState {
             is_last_with_migration: is_last_with_migration(&image, &voters, self.identity.node_id),
             voters_without_migration: voters_without_migration(&image, &voters),
             not_renewed: risks.zip(view.as_deref()).and_then(|(it, view)| it.not_renewed(view).or_else(|| it.expiring_token(now.wall_ms))),
+            rejected_by: risks.zip(view.as_deref()).map_or_default(|(it, view)| it.rejecting_voters(view)),
             rejected_token: risks.and_then(|it| it.rejected_token()),
             unusable_file: of_metadata.or(of_login).or(files.forbidden_file),
             unwritable: self.unwritable(view.as_deref(), now),
