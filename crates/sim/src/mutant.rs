@@ -75,7 +75,7 @@ const IN_RAFT: &[Search<quorate_raft::Mutant>] = {
         (KeepsUnprovenLeader, 0..300, Some(OpensPort)),
         (LeadsDuringEarlierElection, 200..300, Some(RestoresAlone)),
         (TrustsOneKnownDirectory, 0..300, Some(FormatsWithOldId)),
-        (CopiesFromStranger, 0..300, Some(MeetsOtherQuorum)),
+        (CopiesFromStranger, 1040..1340, Some(MeetsOtherQuorum)),
         (BelievesResignations, 0..300, Some(OpensPort)),
         (IgnoresSlowDisks, 0..300, Some(UsesSlowDisks)),
         (ChangesVotersUnconfirmed, 0..300, Some(AddsWrongVoter)),
