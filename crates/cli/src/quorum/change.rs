@@ -168,15 +168,17 @@ pub fn add(args: &Parsed) -> Result<(), Failure> {
     let cannot = |why: String| Failure::failed(format!("cannot add {what}: {why}"));
     let seen = of_leader(&mut described);
     let runs = |id| seen.voters.get(&id).is_some_and(|it| seen.is_caught_up(it));
-    check_address_is_free(&voter, &described.nodes, runs).map_err(cannot)?;
+    // Quorate's leader gives its own reason.
+    let is_free = check_address_is_free(&voter, &described.nodes, runs);
     if args.has("dry-run") {
-        check_as_leader(&quorum, &mut described, &voter).map_err(cannot)?;
+        check_as_leader(&quorum, &mut described, &voter).and(is_free).map_err(cannot)?;
         outln!("DRY RUN of adding {what}");
         return Ok(());
     }
     if check_cluster(&described, &voter).is_ok()
         && leader_adds_unchecked(&observe_from(&quorum, &mut described, questions::TIMEOUT), id)
     {
+        is_free.map_err(cannot)?;
         let key = ReplicaKey { id, directory_id: Some(directory) };
         let mut is_told = false;
         // The checks above wait for each controller that hangs.

@@ -99,9 +99,7 @@ fn former_voter_may_continue_to_fetch_the_log() {
 
 #[test]
 fn former_only_voter_does_not_start_on_that_part_of_the_log() {
-    restart_former_voter_on("alone", |node| {
-        _ = node.await_text("log", "names the broker as a voter")
-    });
+    restart_former_voter_on("alone", |node| node.await_text("log", "names the broker as a voter"));
 }
 
 /// The folder `alone` has the log from before the second voter, and `part` the one from before the removal of the first.
