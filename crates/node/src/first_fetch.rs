@@ -1,8 +1,9 @@
-//! A broker that has partitions, but no metadata log, begins with a current snapshot.
+//! A broker that has partitions begins with current metadata, even if its own log is empty or old.
 //!
 //! Kafka's broker counts as caught up at the end of whatever it has fetched so far. With an older snapshot, or a part of the log, it
-//! would set aside the folders of later partitions, lead them empty, and delete records by an earlier retention. So its first fetch
-//! waits until the leader has written a snapshot with all that was committed before.
+//! would set aside the folders of later partitions, lead them empty, and delete records by an earlier retention. So if it needs a
+//! snapshot, its fetch waits until the leader has written one with all that was committed before. If it needs records, it gets no high
+//! watermark until it has all those.
 
 use crate::RequestId;
 use crate::action::{Action, LogLevel};
@@ -10,6 +11,7 @@ use crate::node::Node;
 use quorate_base::{NodeId, Now, Offset, Time};
 use quorate_controller::RequestContext;
 use quorate_protocol::messages::FetchRequest;
+use quorate_protocol::messages::fetch_request::FetchPartition;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -20,12 +22,16 @@ const REPEAT_WITHIN: Duration = Duration::from_secs(20);
 /// The time between two such snapshots. Otherwise one client could fill the disk with them.
 const PAUSE: Duration = Duration::from_secs(5);
 
-/// The fetches from offset 0 that wait, and their brokers.
+/// The brokers that are starting, and their fetches that wait.
 #[derive(Debug, Default)]
 pub(crate) struct FirstFetches {
     held: BTreeMap<RequestId, (RequestContext, FetchRequest)>,
     brokers: BTreeMap<NodeId, Wanted>,
     next_snapshot_at: Option<Time>,
+    /// The high watermark when each broker began to fetch records, and when it last did.
+    catching_up: BTreeMap<NodeId, (Offset, Time)>,
+    /// The last fetch whose response must not have a high watermark. It has records, so it is sent in the same step.
+    pub(crate) too_early: Option<RequestId>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -79,7 +85,7 @@ impl FirstFetches {
             *wanted = Wanted { snapshot_end: None, until: now + REPEAT_WITHIN };
             if end > written {
                 let message = format!(
-                    "broker {id} has no metadata log, and no current snapshot could be written for it. It may set aside the folders \
+                    "broker {id} needs a snapshot, and no current one could be written for it. It may set aside the folders \
                      of recent partitions as *-stray. Look for those before it leads them"
                 );
                 out.push(Action::Log { level: LogLevel::Warn, message });
@@ -96,20 +102,54 @@ impl Node {
         context: &RequestContext,
         fetch: FetchRequest,
     ) -> Option<FetchRequest> {
-        let id = fetch.fetching_replica();
-        let partitions = || fetch.topics.iter().flat_map(|it| &it.partitions);
-        if partitions().any(|it| it.fetch_offset != 0) {
+        let (id, Some(at)) = (fetch.fetching_replica(), self.position(&fetch)) else {
+            return Some(fetch);
+        };
+        let is_behind_log = at.fetch_offset < self.raft.log_start() && self.is_starting(id, at);
+        if at.fetch_offset != 0 && !is_behind_log {
             self.first_fetches.brokers.remove(&id);
             return Some(fetch);
         }
-        let own_cluster = &self.config.raft.cluster_id;
-        let is_refused = partitions().any(|it| it.current_leader_epoch != self.raft.epoch())
-            || fetch.cluster_id.as_ref().is_some_and(|it| it.as_str() != own_cluster);
-        if is_refused || !self.may_have_partitions(id) {
+        if !self.may_have_partitions(id) {
             return Some(fetch);
         }
         self.first_fetches.held.insert(token, (context.clone(), fetch));
         None
+    }
+
+    /// Notes whether the response to this fetch would give a starting broker a high watermark too early.
+    pub(crate) fn note_catching_up(&mut self, now: Time, token: RequestId, fetch: &FetchRequest) {
+        let (id, Some(at)) = (fetch.fetching_replica(), self.position(fetch)) else { return };
+        let Some(committed) = self.raft.high_watermark() else { return };
+        if !self.is_starting(id, at) || !self.may_have_partitions(id) {
+            self.first_fetches.catching_up.remove(&id);
+            return;
+        }
+        // The goal stays, or a broker on a busy cluster might never reach it.
+        let known =
+            self.first_fetches.catching_up.get(&id).filter(|(_, last)| now < *last + REPEAT_WITHIN);
+        let goal = known.map_or(committed, |it| it.0);
+        if self.committed().cluster.broker(id).is_some() {
+            self.first_fetches.catching_up.insert(id, (goal, now));
+        }
+        if at.fetch_offset < goal {
+            self.first_fetches.too_early = Some(token);
+        }
+    }
+
+    /// Where a replica fetches, unless raft will refuse that.
+    fn position<'a>(&self, fetch: &'a FetchRequest) -> Option<&'a FetchPartition> {
+        let own_cluster = &self.config.raft.cluster_id;
+        let is_ours = fetch.cluster_id.as_ref().is_none_or(|it| it.as_str() == own_cluster);
+        let at = fetch.topics.first()?.partitions.first()?;
+        (is_ours && at.current_leader_epoch == self.raft.epoch()).then_some(at)
+    }
+
+    /// Whether a broker may have published no metadata yet. Those before Kafka 4.1 do not send their high watermark, which then reads as
+    /// the highest offset.
+    fn is_starting(&self, id: NodeId, at: &FetchPartition) -> bool {
+        let is_fenced = || self.committed().cluster.broker(id).is_none_or(|it| it.fenced);
+        at.high_watermark < 0 || at.high_watermark == Offset::MAX && is_fenced()
     }
 
     /// Whether this node leads, and the fetching replica may be a broker with partitions. A leader that has just started knows that

@@ -348,6 +348,9 @@ impl Node {
         context: RequestContext,
         request: ControllerRequest,
     ) {
+        if let ControllerRequest::Fetch(fetch) = &request {
+            self.note_catching_up(now.time, token, fetch);
+        }
         let Ok(mut request) = PeerRequest::try_from(AnyRequest::from(request)) else {
             unreachable!("raft handles exactly the APIs of its request type");
         };

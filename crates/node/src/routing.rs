@@ -3,10 +3,11 @@
 use crate::action::{Action, LogAppend, LogLevel, PeerAddress};
 use crate::node::{LeadershipState, Node};
 use crate::tail::Copies;
-use bytes::Bytes;
 use quorate_base::Now;
 use quorate_controller::{Action as ControllerAction, Event as ControllerEvent};
 use quorate_protocol::AnyResponse;
+use quorate_protocol::messages::FetchResponse;
+use quorate_protocol::messages::fetch_response::PartitionData;
 use quorate_raft::{Action as RaftAction, Event as RaftEvent};
 
 impl Node {
@@ -48,9 +49,12 @@ impl Node {
                 out.push(Action::Respond { token: token.0, response })
             }
             RaftAction::RespondFetch { token, mut response, read } => {
+                if self.first_fetches.too_early.take_if(|it| *it == token.0).is_some() {
+                    only_partition(&mut response).high_watermark = -1;
+                }
                 match self.tail.read(read, copies) {
                     Some(bytes) => {
-                        set_records(&mut response, bytes);
+                        only_partition(&mut response).records = Some(bytes);
                         let response = AnyResponse::Fetch(response);
                         out.push(Action::Respond { token: token.0, response });
                     }
@@ -137,8 +141,8 @@ impl Node {
     }
 }
 
-/// Puts records into the only partition of a response to a fetch of the metadata log.
-fn set_records(response: &mut quorate_protocol::messages::FetchResponse, bytes: Bytes) {
+/// The only partition of a response to a fetch of the metadata log.
+fn only_partition(response: &mut FetchResponse) -> &mut PartitionData {
     let partition = response.responses.first_mut().and_then(|topic| topic.partitions.first_mut());
-    partition.expect("raft responds for the one partition").records = Some(bytes);
+    partition.expect("raft responds for the one partition")
 }

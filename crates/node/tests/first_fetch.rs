@@ -64,3 +64,23 @@ fn later_first_fetch_gets_a_later_snapshot() {
     let token = fetch_from_start(&mut driver, BROKER);
     assert!(offered(&driver.responses[&token]) >= end);
 }
+
+/// A response may end anywhere, and the broker would publish that much.
+#[test]
+fn starting_broker_gets_a_high_watermark_only_with_all_earlier_changes() {
+    let mut driver = with_topic();
+    let early = driver.node.status().applied;
+    driver.ask(7, create_topic("later", 1, 1));
+    let goal = driver.node.status().applied;
+    let told = |driver: &mut Driver, from, known| {
+        let epoch = driver.node.status().epoch;
+        let response = driver.ask(18, fetch(BROKER, from, epoch, epoch, known));
+        let AnyResponse::Fetch(response) = response else { panic!("{response:?}") };
+        response.responses[0].partitions[0].high_watermark
+    };
+    assert_eq!(told(&mut driver, early, early), goal, "this broker runs");
+    assert_eq!(told(&mut driver, early, Offset::MAX), goal, "so does this one of Kafka 3.9");
+    assert_eq!(told(&mut driver, early, -1), -1);
+    driver.ask(7, create_topic("meanwhile", 1, 1));
+    assert!(told(&mut driver, goal, -1) > goal);
+}
