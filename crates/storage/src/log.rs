@@ -93,6 +93,8 @@ pub struct LogWriter {
     poisoned: bool,
     /// Whether the open files are whole, but have lost their names, and could not be written again.
     has_unwritten_files: bool,
+    /// The segment that [`LogWriter::replace_damaged`] has written, with its size. The rest of that call may have failed.
+    replacement: Option<(PathBuf, u64)>,
     /// As they were when the log was opened.
     volumes: Volumes,
 }
@@ -135,6 +137,7 @@ impl LogWriter {
             segment_bytes_for_disk: u64::MAX,
             poisoned: false,
             has_unwritten_files: false,
+            replacement: None,
         };
         writer.write_epoch_checkpoint_if_room()?;
         Ok(writer)

@@ -146,3 +146,18 @@ fn log_from_memory_replaces_the_segment_of_a_failed_roll() {
     drop(node);
     assert_eq!(open(temp.path()).log_end.offset, 5);
 }
+
+/// The first attempt may fail after its rename.
+#[test]
+fn log_from_memory_can_be_written_twice() {
+    for start in [0, 3] {
+        let temp = tempfile::tempdir().unwrap();
+        let mut node = with_three_batches(temp.path());
+        let batch = |offset| quorate_protocol::batch::encode_data_batch(offset, 1, 1000, &["x"]);
+        node.log.replace_damaged(start, &Vec::from_iter((start..5).map(batch))).unwrap();
+        node.log.prepare_replacement().unwrap();
+        fs::write(temp.path().join(METADATA_DIR).join(segment_file_name(start)), "other").unwrap();
+        let refusal = node.log.prepare_replacement();
+        assert!(matches!(refusal, Err(StorageError::OtherLogInPlace { .. })), "{refusal:?}");
+    }
+}

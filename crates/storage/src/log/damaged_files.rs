@@ -25,12 +25,13 @@ impl LogWriter {
     ) -> Result<(), StorageError> {
         self.poisoned = true;
         let path = self.dir.join(file_name(start));
-        let file = PartFile::new(self.disk.clone(), with_suffix(&path, ".tmp"), path)?;
+        let file = PartFile::new(self.disk.clone(), with_suffix(&path, ".tmp"), path.clone())?;
         let mut position = 0;
         for bytes in batches {
             file.write_at(bytes, position)?;
             position += bytes.len() as u64;
         }
+        self.replacement = Some((path, position));
         file.finish_writable()?;
         // A roll that has failed may have left an empty segment, which this log does not know.
         for offset in segments_in(self.disk.as_ref(), &self.dir)? {
@@ -42,6 +43,12 @@ impl LogWriter {
         let shared = read_lock(&self.shared);
         let mut old = shared.segments.iter().filter(|it| it.base_offset != start);
         old.try_for_each(|it| self.remove_segment_files(&it.path))
+    }
+
+    /// Whether an earlier attempt of [`LogWriter::replace_damaged`] has left this file.
+    pub(super) fn is_own_replacement(&self, path: &Path) -> bool {
+        let Some((own, size)) = &self.replacement else { return false };
+        own == path && self.disk.len(path).is_ok_and(|it| it == Some(*size))
     }
 
     /// Checks the length and the first batch of each file that the next start would read.

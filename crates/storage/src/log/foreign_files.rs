@@ -83,7 +83,9 @@ impl LogWriter {
         let mut segments = segments_in(self.disk.as_ref(), &self.dir).unwrap_or_default();
         let shared = read_lock(&self.shared);
         segments.retain(|base| shared.segments.iter().all(|it| it.base_offset != *base));
-        segments.into_iter().map(|it| (it, self.dir.join(file_name(it)))).collect()
+        drop(shared);
+        let paths = segments.into_iter().map(|it| (it, self.dir.join(file_name(it))));
+        paths.filter(|it| !self.is_own_replacement(&it.1)).collect()
     }
 
     fn changed_identity(&self) -> Result<Option<String>, StorageError> {

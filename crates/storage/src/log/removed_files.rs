@@ -316,7 +316,10 @@ impl LogWriter {
     /// A file with content that has taken the name of a segment.
     fn foreign_segment(&self) -> Result<Option<PathBuf>, StorageError> {
         for segment in &read_lock(&self.shared).segments {
-            if !segment.file.has_name(&segment.path) && self.is_taken(&segment.path)? {
+            if !segment.file.has_name(&segment.path)
+                && !self.is_own_replacement(&segment.path)
+                && self.is_taken(&segment.path)?
+            {
                 return Ok(Some(segment.path.clone()));
             }
         }
