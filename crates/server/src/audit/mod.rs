@@ -37,13 +37,10 @@ use request_summary::{RequestClass, RequestSummary};
 use serde_json::json;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 use writer::Queue;
 
 pub use failed_logins::FailedLogin;
-
-/// How long a response waits for its line.
-const PATIENCE: Duration = Duration::from_millis(100);
 
 /// The log records that a request wrote.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -153,9 +150,7 @@ impl Audit {
     pub async fn end(&self, pending: Box<PendingEntry>, reply: Option<&Reply>, now_ms: i64) {
         let Some(inner) = &self.0 else { return };
         let Some(line) = inner.line(*pending, reply, now_ms) else { return };
-        if let Some(written) = inner.queue.put(line) {
-            let _ = tokio::time::timeout(PATIENCE, written).await;
-        }
+        inner.queue.put_and_wait(line).await;
     }
 
     /// Writes the remaining lines.

@@ -15,6 +15,7 @@ use quorate_protocol::messages::incremental_alter_configs_request::{
 use quorate_protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use quorate_protocol::messages::*;
 use serde_json::Value;
+use std::time::Duration;
 use tempfile::TempDir;
 
 pub(super) struct Desk {

@@ -26,17 +26,19 @@ const TICK: Duration = Duration::from_secs(1);
 /// How long the process waits for the last lines when it exits.
 const FAREWELL: Duration = Duration::from_secs(1);
 
+/// How long a response waits for its line.
+const PATIENCE: Duration = Duration::from_millis(100);
+/// So a slow disk takes a tenth of a connection's time at most.
+const IMPATIENT_FOR: Duration = Duration::from_secs(1);
+
 /// A disk that has not responded for this long hangs.
 const HANGS_AFTER: Duration = Duration::from_secs(10);
 
 impl AuditStats {
     /// Whether the last write has failed, or the running one hangs.
     pub(crate) fn cannot_write(&self, now: Instant) -> bool {
-        self.is_failing.load(Relaxed) || self.is_silent_for(HANGS_AFTER, now)
-    }
-
-    fn is_silent_for(&self, length: Duration, now: Instant) -> bool {
-        self.last_round.borrow().is_some_and(|it| now.saturating_duration_since(it) > length)
+        let hangs = |since: Instant| now.saturating_duration_since(since) > HANGS_AFTER;
+        self.is_failing.load(Relaxed) || self.last_round.borrow().is_some_and(hangs)
     }
 }
 
@@ -50,6 +52,8 @@ enum Message {
 pub(super) struct Queue {
     sender: SyncSender<Message>,
     shared: Arc<Shared>,
+    /// When a response last waited in vain.
+    late_at: Mutex<Option<Instant>>,
 }
 
 /// Counters that both sides use.
@@ -89,24 +93,34 @@ impl Queue {
             is_failing: false,
         };
         std::thread::Builder::new().name("quorate-audit".to_owned()).spawn(|| writer.run())?;
-        Ok(Queue { sender, shared })
+        Ok(Queue { sender, shared, late_at: Mutex::default() })
     }
 
     pub(super) fn shared(&self) -> &Shared {
         &self.shared
     }
 
-    /// Queues a line. The receiver completes when the line is written or dropped. There is none while the disk hangs: a broker forwards
-    /// one request at a time, so each wait would delay all its clients.
+    /// Queues a line, and waits a moment until it is written. A broker forwards one request at a time, so each wait for a slow disk would
+    /// delay all its clients. After a wait in vain, nobody waits for a while.
+    pub(super) async fn put_and_wait(&self, bytes: Vec<u8>) {
+        let late_at = || self.late_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_patient = late_at().is_none_or(|it| it.elapsed() > IMPATIENT_FOR);
+        if let Some(written) = self.put(bytes).filter(|_| is_patient)
+            && tokio::time::timeout(PATIENCE, written).await.is_err()
+        {
+            *late_at() = Some(Instant::now());
+        }
+    }
+
+    /// Queues a line. The receiver completes when the line is written or dropped.
     pub(super) fn put(&self, bytes: Vec<u8>) -> Option<oneshot::Receiver<()>> {
-        let hangs = self.shared.stats.is_silent_for(2 * TICK, Instant::now());
         let size = bytes.len();
         let (written, done) = oneshot::channel();
         let waiting = &self.shared.stats.waiting_bytes;
         let fits = waiting.try_add(size);
         let sent = fits.then(|| self.sender.try_send(Message::Line { bytes, written }));
         match sent {
-            Some(Ok(())) => return (!hangs).then_some(done),
+            Some(Ok(())) => return Some(done),
             Some(Err(TrySendError::Disconnected(_))) => self.shared.lose(1, "ended"),
             Some(Err(TrySendError::Full(_))) | None => self.shared.lose(1, "queue"),
         }
@@ -337,16 +351,20 @@ mod tests {
         assert!(stats.cannot_write(Instant::now() + 100 * HANGS_AFTER));
     }
 
-    #[test]
-    fn nobody_waits_for_a_writer_that_hangs() {
-        let stats = Arc::new(AuditStats::default());
-        let shared = Arc::new(Shared::new(1 << 20, stats.clone()));
-        let (sender, lines) = sync_channel(4);
-        let queue = Queue { sender, shared };
-        assert!(queue.put(b"{}\n".to_vec()).is_some());
-        stats.last_round.send_replace(Instant::now().checked_sub(3 * TICK));
-        assert!(queue.put(b"{}\n".to_vec()).is_none());
-        assert_eq!(lines.try_iter().count(), 2, "both are queued");
+    #[tokio::test]
+    async fn nobody_waits_for_a_writer_that_hangs() {
+        let (sender, lines) = sync_channel(64);
+        let shared = Arc::new(Shared::new(1 << 20, Arc::default()));
+        let queue = Queue { sender, shared, late_at: Mutex::default() };
+        let mut waits = 0;
+        for _ in 0..50 {
+            let before = *queue.late_at.lock().unwrap();
+            queue.put_and_wait(b"{}\n".to_vec()).await;
+            waits += u32::from(*queue.late_at.lock().unwrap() != before);
+        }
+        // A pause of this process may end the time without waits.
+        assert!((1..10).contains(&waits), "{waits}");
+        assert_eq!(lines.try_iter().count(), 50, "all are queued");
     }
 
     #[test]
