@@ -230,6 +230,13 @@ fn address_after_many_others_is_not_denied() {
         assert_eq!(create(&mut desk, "*", &network, CLUSTER_ACTION, DENY).0, "POLICY_VIOLATION");
     }
     assert_eq!(create(&mut desk, "*", "7.0.0.0/8", DESCRIBE, DENY).0, "NONE");
+
+    // This removal is harmless. But the check of so many hosts would keep the leader busy.
+    for host in ["*", "0.0.0.0/0"] {
+        assert_eq!(create(&mut desk, "controller", host, CLUSTER_ACTION, ALLOW).0, "NONE");
+    }
+    let all = DeleteAclsFilter { host_filter: Some("0.0.0.0/0".into()), ..any_acl() };
+    assert_eq!(delete(&mut desk, all), "INVALID_REQUEST");
 }
 
 /// The leader does not know from which address it calls. The judge tries every address of a small network.
