@@ -364,7 +364,8 @@ fn replacement_with_a_former_list_of_voters_must_find_the_quorum() {
     drop(third.stop());
     let [own, lost] = support::free_ports(2)[..] else { unreachable!() };
     let replace = |other: &str| {
-        let node = Node::voter(3, &format!("3@127.0.0.1:{own},1@{other}"));
+        let bootstrap = format!("controller.quorum.bootstrap.servers={}", leader.address);
+        let node = Node::voter(3, &format!("3@127.0.0.1:{own},1@{other}\n{bootstrap}"));
         quorate(&[
             "quorum",
             "replace-controller",

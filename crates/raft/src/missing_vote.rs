@@ -50,7 +50,7 @@ impl Raft {
         let may_join = self.config.is_controller && self.kraft_version() > 0 && !self.is_voter();
         if may_join && !self.can_save_vote {
             return Some(
-                "this controller cannot become a voter, because its disk would not take a vote"
+                "this controller cannot become a voter, because its disk would not take a vote in time"
                     .to_owned(),
             );
         }

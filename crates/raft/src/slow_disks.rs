@@ -89,6 +89,10 @@ impl Raft {
         if extra.is_zero() {
             return;
         }
+        if self.saves_slowly() && matches!(self.role, RoleState::Follower(_)) {
+            // Its first fetch has waited for this save, and not for the leader.
+            self.no_suspicion_until = self.no_suspicion_until.max(now + fetch / 2);
+        }
         // Candidates must also be further apart than a save takes.
         let end_of_election = now + self.election_timeout() + extra + self.jitter(extra);
         let (deadline, at_least) = match &mut self.role {

@@ -111,3 +111,14 @@ fn removal_waits_for_a_voter_that_is_behind() {
         assert_eq!(leader.raft.voters().len(), voters);
     }
 }
+
+#[test]
+fn slow_follower_does_not_blame_its_own_save_on_the_leader() {
+    let mut one = replica(epoch(4));
+    one.follow(2, 5);
+    one.ms += 1_200;
+    let saved_ms = one.ms;
+    one.step(Event::ElectionStateSaved { took: Duration::from_millis(1_200) });
+    one.until(Role::Prospective);
+    assert!(one.ms - saved_ms >= 800, "{} ms", one.ms - saved_ms);
+}

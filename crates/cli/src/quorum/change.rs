@@ -243,14 +243,16 @@ pub fn check_addition(
         ));
     }
     // A new voter saves its epoch at once, and exits if that fails. The quorum may need it from then on.
+    let working = observed.voters.values().filter(|it| observed.is_caught_up(it)).count();
+    let is_spare = working >= majority(observed.voters.len() + 1);
     loop {
         let report =
             questions::ask::<NodeReport>(&mut connection, Question::Report).unwrap_or_default();
         if let Some(why) = &report.unwritable {
             return Err(format!("controller {id} could not save a vote: {}", printable(why)));
         }
-        // An only voter needs the second one at once, and resigns while that saves its epoch.
-        if observed.voters.len() > 1 || !report.may_save_slowly {
+        // A leader that needs the new voter at once resigns while that saves its epoch.
+        if is_spare || !report.may_save_slowly {
             return Ok(());
         }
         saves_slowly(id, &report).map_or(Ok(()), Err)?;

@@ -10,7 +10,7 @@ use quorate_base::NodeId;
 use quorate_client::{ClientError, DescribedQuorum, Quorum};
 use quorate_ops::calls::{can_lead, electors};
 use quorate_ops::stop_node::{
-    election_keeps_migration, enough_can_vote, successor_can_update_brokers,
+    election_keeps_migration, enough_can_vote, saves_slowly, successor_can_update_brokers,
 };
 use quorate_ops::{ObservedQuorum, majority};
 use quorate_protocol::messages::{TransferLeadershipRequest, TransferLeadershipResponse};
@@ -41,6 +41,10 @@ pub fn transfer(args: &Parsed) -> Result<(), Failure> {
         check_calls(&quorum, &observed, to).map_err(|why| {
             refusal(format!("the election may fail: {why}. To risk that, add --accept-outage"))
         })?;
+        let report = observed.reports.get(&to).and_then(|it| it.as_ref().ok());
+        if let Some(why) = report.and_then(|it| saves_slowly(to, &it.report)) {
+            return Err(refusal(format!("{why}. To risk that, add --accept-outage")));
+        }
         successor_can_update_brokers(&observed.reports, first).map_err(refusal)?;
     }
     if args.has("dry-run") {

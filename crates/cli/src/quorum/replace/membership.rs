@@ -54,7 +54,9 @@ pub(super) fn check_finds_quorum(
     if view.is_static() || config.static_voters.is_empty() {
         return Ok(());
     }
-    let addresses = Vec::from_iter(peers::others(file, config)?.into_iter().map(|it| it.address));
+    // Bootstrap servers do not count: they may be down when the listed nodes start.
+    let listed = peers::others(file, config)?.into_iter().filter(|it| it.id.is_some());
+    let addresses = Vec::from_iter(listed.map(|it| it.address));
     if quorum.addresses().iter().any(|it| addresses.contains(it)) {
         return Ok(());
     }
