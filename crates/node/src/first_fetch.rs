@@ -8,7 +8,7 @@
 use crate::RequestId;
 use crate::action::{Action, LogLevel};
 use crate::node::Node;
-use quorate_base::{NodeId, Now, Offset, Time};
+use quorate_base::{NodeId, Now, Offset, OffsetAndEpoch, Time};
 use quorate_controller::RequestContext;
 use quorate_protocol::messages::FetchRequest;
 use quorate_protocol::messages::fetch_request::FetchPartition;
@@ -105,8 +105,10 @@ impl Node {
         let (id, Some(at)) = (fetch.fetching_replica(), self.position(&fetch)) else {
             return Some(fetch);
         };
-        let is_behind_log = at.fetch_offset < self.raft.log_start() && self.is_starting(id, at);
-        if at.fetch_offset != 0 && !is_behind_log {
+        let end = OffsetAndEpoch { offset: at.fetch_offset, epoch: at.last_fetched_epoch };
+        let needs_snapshot =
+            end.offset == 0 || self.is_starting(id, at) && self.raft.would_send_snapshot(end);
+        if !needs_snapshot {
             self.first_fetches.brokers.remove(&id);
             return Some(fetch);
         }
@@ -129,7 +131,8 @@ impl Node {
         let known =
             self.first_fetches.catching_up.get(&id).filter(|(_, last)| now < *last + REPEAT_WITHIN);
         let goal = known.map_or(committed, |it| it.0);
-        if self.committed().cluster.broker(id).is_some() {
+        // During a replay, any id gets here.
+        if self.committed().topics.count_on_broker(id) != 0 {
             self.first_fetches.catching_up.insert(id, (goal, now));
         }
         if at.fetch_offset < goal {
@@ -142,7 +145,8 @@ impl Node {
         let own_cluster = &self.config.raft.cluster_id;
         let is_ours = fetch.cluster_id.as_ref().is_none_or(|it| it.as_str() == own_cluster);
         let at = fetch.topics.first()?.partitions.first()?;
-        (is_ours && at.current_leader_epoch == self.raft.epoch()).then_some(at)
+        let is_valid = at.fetch_offset >= 0 && at.last_fetched_epoch >= 0;
+        (is_ours && is_valid && at.current_leader_epoch == self.raft.epoch()).then_some(at)
     }
 
     /// Whether a broker may have published no metadata yet. Those before Kafka 4.1 do not send their high watermark, which then reads as

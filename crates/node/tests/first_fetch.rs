@@ -84,3 +84,19 @@ fn starting_broker_gets_a_high_watermark_only_with_all_earlier_changes() {
     driver.ask(7, create_topic("meanwhile", 1, 1));
     assert!(told(&mut driver, goal, -1) > goal);
 }
+
+/// The leader has that part of the log, but sends a snapshot to a replica from an earlier epoch.
+#[test]
+fn starting_broker_with_a_log_of_an_earlier_epoch_gets_a_current_snapshot() {
+    let driver = with_topic();
+    let before = driver.node.status();
+    let mut driver = driver.crash_and_restart();
+    fetch_from_start(&mut driver, BROKER);
+    let now = driver.node.status();
+    driver.ask(18, fetch(BROKER, now.applied, now.epoch, now.epoch, -1));
+    driver.pass(Duration::from_secs(5));
+    driver.ask(7, create_topic("later", 1, 1));
+    let end = driver.node.status().applied;
+    let token = driver.send(18, fetch(BROKER, before.applied, now.epoch, before.epoch, -1));
+    assert!(offered(&driver.responses[&token]) >= end);
+}

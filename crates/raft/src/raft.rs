@@ -522,6 +522,12 @@ impl Raft {
         self.log.start()
     }
 
+    /// Whether a replica whose log has this end would get a snapshot instead of records.
+    pub fn would_send_snapshot(&self, end: OffsetAndEpoch) -> bool {
+        let position = self.log.validate_offset_and_epoch(end.offset, end.epoch);
+        matches!(position, crate::log_view::FetchPosition::Snapshot(_))
+    }
+
     /// All records below are synced to the local disk.
     pub fn persisted(&self) -> Offset {
         self.log.persisted()
