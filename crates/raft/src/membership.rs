@@ -48,6 +48,10 @@ impl AsFollower<'_> {
             self.call_own_addresses(cx);
             return update_due && self.report_entry(cx, to);
         }
+        // The driver says why, if that lasts. It is also false during a healthy disk's first save.
+        if !self.can_save_vote {
+            return false;
+        }
         if let Some(why) = self.why_unfit_to_join() {
             let me = self.config.node_id;
             self.warn_once_a_minute(cx, me, why);

@@ -48,12 +48,6 @@ impl Raft {
         let RoleState::Follower(state) = &self.role else { return None };
         let (leader, listener) = (self.voters().get(state.leader)?, &self.config.default_listener);
         let may_join = self.config.is_controller && self.kraft_version() > 0 && !self.is_voter();
-        if may_join && !self.can_save_vote {
-            return Some(
-                "this controller cannot become a voter, because its disk would not take a vote in time"
-                    .to_owned(),
-            );
-        }
         (may_join && leader.endpoint(listener).is_none()).then(|| {
             format!(
                 "this controller cannot become a voter: its first name in controller.listener.names is {listener}, and leader {} has \

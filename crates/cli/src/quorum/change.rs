@@ -243,8 +243,10 @@ pub fn check_addition(
         ));
     }
     // A new voter saves its epoch at once, and exits if that fails. The quorum may need it from then on.
-    let working = observed.voters.values().filter(|it| observed.is_caught_up(it)).count();
-    let is_spare = working >= majority(observed.voters.len() + 1);
+    // `replace-controller` removes the voter with the same id first.
+    let others = observed.voters.values().filter(|it| it.key.id != id);
+    let working = others.clone().filter(|it| observed.is_caught_up(it)).count();
+    let is_spare = working >= majority(others.count() + 1);
     loop {
         let report =
             questions::ask::<NodeReport>(&mut connection, Question::Report).unwrap_or_default();

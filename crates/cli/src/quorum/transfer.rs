@@ -41,8 +41,8 @@ pub fn transfer(args: &Parsed) -> Result<(), Failure> {
         check_calls(&quorum, &observed, to).map_err(|why| {
             refusal(format!("the election may fail: {why}. To risk that, add --accept-outage"))
         })?;
-        let report = observed.reports.get(&to).and_then(|it| it.as_ref().ok());
-        if let Some(why) = report.and_then(|it| saves_slowly(to, &it.report)) {
+        let slow = |id| saves_slowly(id, &observed.reports.get(&id)?.as_ref().ok()?.report);
+        if let Some(why) = slow(to).filter(|_| slow(first).is_none()) {
             return Err(refusal(format!("{why}. To risk that, add --accept-outage")));
         }
         successor_can_update_brokers(&observed.reports, first).map_err(refusal)?;

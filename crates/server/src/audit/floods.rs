@@ -9,6 +9,7 @@ use quorate_protocol::messages::describe_configs_response::DescribeConfigsResult
 use quorate_protocol::messages::{
     CreateTopicsRequest, CreateTopicsResponse, DescribeConfigsRequest, DescribeConfigsResponse,
 };
+use std::time::Duration;
 
 fn alice() -> RequestContext {
     RequestContext { principal: Principal::user("alice"), ..RequestContext::internal(4) }

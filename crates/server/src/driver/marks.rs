@@ -51,7 +51,7 @@ impl MarkThread {
             let saved = newest.clone().filter(|_| is_due).map_or(Ok(()), |mark| {
                 let began = telemetry.clock.time();
                 store.save(mark)?;
-                telemetry.save_times.send_modify(|it| it.note(telemetry.clock.time().since(began)));
+                note_save(&telemetry, telemetry.clock.time().since(began));
                 Ok(())
             });
             is_saved = saved.is_ok();
@@ -127,6 +127,20 @@ impl MarkThread {
         let (done, wait) = channel();
         let _ = self.jobs.send(Job::Flush(done));
         let _ = wait.recv();
+    }
+}
+
+/// Warns when the disk becomes too slow for elections.
+fn note_save(telemetry: &Telemetry, took: Duration) {
+    let was_slow = telemetry.save_times.borrow().always_slow().is_some();
+    telemetry.save_times.send_modify(|it| it.note(took));
+    let slow = telemetry.save_times.borrow().always_slow();
+    if let Some(took) = slow.filter(|_| !was_slow) {
+        tracing::warn!(
+            "this controller needs {} ms to save a small file. An election that needs its vote takes long, and it does not become the \
+             second voter of a quorum. Check its disk",
+            took.as_millis()
+        );
     }
 }
 

@@ -102,7 +102,10 @@ impl LogWriter {
     /// Repeats the copy of deleted files that has failed in [`LogWriter::check_in_place`]; `None` if there was none. The text says
     /// where the records are now, and what to do.
     pub fn retry_copy(&mut self) -> Option<Result<String, StorageError>> {
-        self.has_unwritten_files.then(|| self.write_again())
+        // The old segments must not return next to the one that has replaced them.
+        let is_replaced =
+            self.replacement.as_ref().is_some_and(|it| self.is_own_replacement(&it.0));
+        (self.has_unwritten_files && !is_replaced).then(|| self.write_again())
     }
 
     /// Remembers the file that says whose log this is: `meta.properties`, or the manifest of a backup.
