@@ -102,7 +102,7 @@ const IN_RAFT: &[Search<quorate_raft::Mutant>] = {
         (TellsBrokersAnyEpoch, 0..300, Some(OpensPort)),
         (TruncatesBeforeSaving, 30..1_000, None),
         (TrustsAnyKnownEndpoint, 0..100, Some(OpensPort)),
-        (HurriesOnSlowDisks, 0..300, Some(UsesSlowDisks)),
+        (HurriesOnSlowDisks, 520..840, Some(UsesSlowDisks)),
         (FoundsNextToGrownQuorum, 0..100, Some(FormatsFirstVoters)),
         (OutbidsGrownQuorum, 0..100, Some(FormatsFirstVoters)),
         (MisreadsEarlierFetch, 70..2_000, None),
