@@ -119,6 +119,7 @@ fn slow_follower_does_not_blame_its_own_save_on_the_leader() {
     one.ms += 1_200;
     let saved_ms = one.ms;
     one.step(Event::ElectionStateSaved { took: Duration::from_millis(1_200) });
+    assert_eq!(one.raft.role(), Role::Follower);
     one.until(Role::Prospective);
     assert!(one.ms - saved_ms >= 800, "{} ms", one.ms - saved_ms);
 }
