@@ -262,7 +262,13 @@ impl AsLeader<'_> {
         if let Some(error) = self.leader_only(requested.replica, requested.epoch) {
             return Decision::Refuse(error);
         }
-        match self.log.validate_offset_and_epoch(requested.offset, requested.last_epoch) {
+        // A voter has compared the logs before it gives its name. A broker relies on this response alone.
+        let (offset, epoch) = (requested.offset, requested.last_epoch);
+        let position = match requested.replica.is_some_and(|it| self.voters().contains(it)) {
+            true => self.log.validate_offset_and_epoch(offset, epoch),
+            false => self.log.validate_for_comparison(offset, epoch),
+        };
+        match position {
             FetchPosition::Snapshot(id) => Decision::Snapshot(id),
             FetchPosition::Diverging(at) => Decision::Diverging(at),
             FetchPosition::Valid if requested.offset < self.end_for_fetches() => Decision::Records,

@@ -249,6 +249,19 @@ impl LogView {
         {
             return FetchPosition::Snapshot(*latest);
         }
+        self.position_by_epochs(fetch_offset, last_fetched_epoch)
+    }
+
+    /// The same for a replica that has not compared its log with this one yet. A snapshot would hide a divergence that a whole log shows.
+    pub fn validate_for_comparison(&self, offset: Offset, last_epoch: Epoch) -> FetchPosition {
+        if self.start != 0 || offset == 0 {
+            return self.validate_offset_and_epoch(offset, last_epoch);
+        }
+        self.validate_pre_recovery_fetch(offset, last_epoch)
+            .unwrap_or_else(|| self.position_by_epochs(offset, last_epoch))
+    }
+
+    fn position_by_epochs(&self, fetch_offset: Offset, last_fetched_epoch: Epoch) -> FetchPosition {
         let known = self.end_offset_for_epoch(last_fetched_epoch);
         if known.epoch != last_fetched_epoch || known.offset < fetch_offset {
             FetchPosition::Diverging(known)

@@ -522,9 +522,9 @@ impl Raft {
         self.log.start()
     }
 
-    /// Whether a replica whose log has this end would get a snapshot instead of records.
+    /// Whether an observer whose log has this end would get a snapshot instead of records.
     pub fn would_send_snapshot(&self, end: OffsetAndEpoch) -> bool {
-        let position = self.log.validate_offset_and_epoch(end.offset, end.epoch);
+        let position = self.log.validate_for_comparison(end.offset, end.epoch);
         matches!(position, crate::log_view::FetchPosition::Snapshot(_))
     }
 

@@ -28,7 +28,11 @@ fn leading(start: i64, epochs: &[(i32, i64)], end: i64, snapshots: &[(i64, i32)]
 }
 
 fn answer(leader: &mut Replica, offset: i64, last_epoch: i32) -> Answer {
-    let request = fetch_by(key(2), 9, offset, last_epoch);
+    answer_to(leader, 2, offset, last_epoch)
+}
+
+fn answer_to(leader: &mut Replica, replica: i32, offset: i64, last_epoch: i32) -> Answer {
+    let request = fetch_by(key(replica), 9, offset, last_epoch);
     let actions = leader.ask(18, PeerRequest::Fetch(request));
     let (answer, records) = actions
         .iter()
@@ -101,6 +105,17 @@ fn positions_in_log_with_snapshot() {
     // The logs diverge right after the snapshot.
     let mut leader = leading(0, &[(2, 0), (4, 3)], 6, &[(3, 2)]);
     assert_eq!(answer(&mut leader, 4, 3), Answer::Parts(3, 2));
+}
+
+#[test]
+fn comparison_gets_no_snapshot_from_a_whole_log() {
+    let mut leader = leading(0, &[(1, 0), (4, 6)], 9, &[(8, 4)]);
+    // A voter that compares, and a broker.
+    for replica in [-1, 11] {
+        assert_eq!(answer_to(&mut leader, replica, 7, 1), Answer::Parts(6, 1));
+        assert_eq!(answer_to(&mut leader, replica, 5, 1), Answer::Records);
+        assert_eq!(answer_to(&mut leader, replica, 0, 0), Answer::Snapshot(8, 4));
+    }
 }
 
 #[test]

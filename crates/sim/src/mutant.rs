@@ -51,7 +51,7 @@ const IN_RAFT: &[Search<quorate_raft::Mutant>] = {
         (AnybodyAcknowledges, 0..300, Some(ReusesNodeId)),
         (IgnoresPasses, 0..300, Some(OpensPort)),
         (ConfiguredListOnly, 0..300, Some(EditsVoters)),
-        (SnapshotHidesList, 0..300, Some(EditsVoters)),
+        (SnapshotHidesList, 1200..1500, Some(EditsVoters)),
         (TrustsAnyLeader, 0..300, Some(FormatsAlone)),
         (ForgetsCommittedOffset, 0..300, Some(RemovesLog)),
         (ForgetsLostRecords, 5_610..9_000, Some(PutsOldDiskBack)),
