@@ -40,7 +40,7 @@ pub fn recover(dir: &NodeDir) -> Result<quorate_node::Recovered, StorageError> {
     }
     let held = dir.committed.as_ref().map_or(0, CommittedMark::held);
     found.committed = held.max(recovered.image_id.offset);
-    recovered.log_bytes_since_image = found.scan(&dir.reader, recovered.image_id.offset)?;
+    found.scan(&dir.reader, recovered.image_id.offset)?;
     if let Some(epoch) = dir.committed.as_ref().and_then(|it| it.taken_over_in)
         && let Some(end) = dir.reader.epochs().end_offset_for(epoch, dir.reader.log_end())
     {
@@ -85,22 +85,18 @@ impl Found {
         }
     }
 
-    /// Scans the whole log, and returns the size of the batches that end after `image_end`.
-    fn scan(&mut self, log: &LogReader, image_end: Offset) -> Result<u64, StorageError> {
-        let mut bytes_since_image = 0;
+    /// Scans the whole log. `image_end` is the end of the newest snapshot.
+    fn scan(&mut self, log: &LogReader, image_end: Offset) -> Result<(), StorageError> {
         let mut from = log.log_start();
         loop {
             let bytes = log.read(from, READ_BYTES)?;
             if bytes.is_empty() {
-                return Ok(bytes_since_image);
+                return Ok(());
             }
             for batch in batches(bytes) {
                 // Opening the log has just checked every batch.
                 let batch = batch.map_err(|error| unreadable(from, &error.to_string()))?;
                 from = batch.last_offset() + 1;
-                if from > image_end {
-                    bytes_since_image += batch.bytes.len() as u64;
-                }
                 self.note_batch(&batch);
                 if batch.is_control() {
                     self.note_control(&batch, image_end)?;

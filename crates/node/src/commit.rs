@@ -226,10 +226,7 @@ impl Node {
         let for_broker = self.first_fetches.wants_snapshot(now.time);
         let due =
             for_broker || by_time || self.snapshots.bytes >= policy.max_bytes_between && !waits;
-        let something_new = self.applied.end > self.snapshots.last.offset;
-        // An open metadata transaction may still be aborted, and a snapshot must not contain half of it.
-        let stable = !self.controller.in_transaction();
-        if !due || !something_new || !stable || self.snapshots.writing || self.fatal.is_some() {
+        if !due || !self.can_write_snapshot() || self.fatal.is_some() {
             return;
         }
         if for_broker {
@@ -239,6 +236,15 @@ impl Node {
         self.snapshots.at = now.time;
         self.snapshots.bytes = 0;
         out.push(Action::WriteSnapshot(Box::new(self.snapshot_job())));
+    }
+
+    fn can_write_snapshot(&self) -> bool {
+        let something_new = self.applied.end > self.snapshots.last.offset;
+        // An open metadata transaction may still be aborted, and a snapshot must not contain half of it.
+        let stable = !self.controller.in_transaction();
+        // Kafka's controller exits if the transaction with the first records begins right after a snapshot.
+        let has_begun = self.committed().features.has_metadata_version();
+        something_new && stable && has_begun && !self.snapshots.writing
     }
 
     fn snapshot_job(&self) -> SnapshotJob {
@@ -269,10 +275,7 @@ impl Node {
     /// When the next snapshot by time is due, if there are new records.
     pub(crate) fn snapshot_timeout(&self) -> Option<(quorate_base::Time, &'static str)> {
         let interval: Duration = self.config.snapshots.max_interval;
-        let wanted = !interval.is_zero()
-            && !self.snapshots.writing
-            && !self.controller.in_transaction()
-            && self.applied.end > self.snapshots.last.offset;
+        let wanted = !interval.is_zero() && self.can_write_snapshot();
         wanted.then(|| (self.snapshots.at + interval, "metadata snapshot"))
     }
 

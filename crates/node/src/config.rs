@@ -46,8 +46,6 @@ pub struct Recovered {
     pub image_id: OffsetAndEpoch,
     /// `LastContainedLogTimestamp` of that snapshot.
     pub image_timestamp_ms: i64,
-    /// Bytes of log after that snapshot. They count towards the next one.
-    pub log_bytes_since_image: u64,
 }
 
 impl Recovered {
@@ -58,7 +56,6 @@ impl Recovered {
             image: Image::empty(),
             image_id: OffsetAndEpoch::default(),
             image_timestamp_ms: 0,
-            log_bytes_since_image: 0,
         }
     }
 }

@@ -8,7 +8,7 @@
 use crate::RequestId;
 use crate::action::{Action, LogLevel};
 use crate::node::Node;
-use quorate_base::{NodeId, Now, Offset, OffsetAndEpoch, Time};
+use quorate_base::{Incident, NodeId, Now, Offset, OffsetAndEpoch, ReplicaKey, Time};
 use quorate_controller::RequestContext;
 use quorate_protocol::messages::FetchRequest;
 use quorate_protocol::messages::fetch_request::FetchPartition;
@@ -88,7 +88,10 @@ impl FirstFetches {
                     "broker {id} needs a snapshot, and no current one could be written for it. It may set aside the folders \
                      of recent partitions as *-stray. Look for those before it leads them"
                 );
-                out.push(Action::Log { level: LogLevel::Warn, message });
+                out.push(Action::Log {
+                    level: LogLevel::Incident(Incident::SnapshotFails),
+                    message,
+                });
             }
         }
     }
@@ -109,10 +112,14 @@ impl Node {
         let needs_snapshot =
             end.offset == 0 || self.is_starting(id, at) && self.raft.would_send_snapshot(end);
         if !needs_snapshot {
-            self.first_fetches.brokers.remove(&id);
+            // Another process may have the same id. Its fetches must not make a waiting one begin again.
+            let brokers = &mut self.first_fetches.brokers;
+            if brokers.get(&id).is_some_and(|it| it.snapshot_end.is_none()) {
+                brokers.remove(&id);
+            }
             return Some(fetch);
         }
-        if !self.may_have_partitions(id) {
+        if !self.may_have_partitions(&fetch) {
             return Some(fetch);
         }
         self.first_fetches.held.insert(token, (context.clone(), fetch));
@@ -122,8 +129,9 @@ impl Node {
     /// Notes whether the response to this fetch would give a starting broker a high watermark too early.
     pub(crate) fn note_catching_up(&mut self, now: Time, token: RequestId, fetch: &FetchRequest) {
         let (id, Some(at)) = (fetch.fetching_replica(), self.position(fetch)) else { return };
-        let Some(committed) = self.raft.high_watermark() else { return };
-        if !self.is_starting(id, at) || !self.may_have_partitions(id) {
+        // A new leader's own value may be long out of date until its first commit. It sends none before that.
+        let Some(committed) = self.raft.leader_high_watermark() else { return };
+        if !self.is_starting(id, at) || !self.may_have_partitions(fetch) {
             self.first_fetches.catching_up.remove(&id);
             return;
         }
@@ -150,22 +158,31 @@ impl Node {
     }
 
     /// Whether a broker may have published no metadata yet. Those before Kafka 4.1 do not send their high watermark, which then reads as
-    /// the highest offset.
+    /// the highest offset. Only the active controller knows whether such a broker is fenced.
     fn is_starting(&self, id: NodeId, at: &FetchPartition) -> bool {
         let is_fenced = || self.committed().cluster.broker(id).is_none_or(|it| it.fenced);
-        at.high_watermark < 0 || at.high_watermark == Offset::MAX && is_fenced()
+        at.high_watermark < 0
+            || at.high_watermark == Offset::MAX && (!self.is_active() || is_fenced())
     }
 
     /// Whether this node leads, and the fetching replica may be a broker with partitions. A leader that has just started knows that
     /// only after its replay. It holds no unknown replica before its first commit, which may need that one.
-    fn may_have_partitions(&self, id: NodeId) -> bool {
+    fn may_have_partitions(&self, fetch: &FetchRequest) -> bool {
+        let id = fetch.fetching_replica();
+        // Kafka's node with both roles keeps a voter's id when it loses the disk with its metadata.
+        let directory_id =
+            self.position(fetch).map(|it| it.replica_directory_id).filter(|it| !it.is_zero());
+        let is_voter = match directory_id {
+            Some(_) => self.raft.voters().contains(ReplicaKey { id, directory_id }),
+            None => self.raft.voters().get(id).is_some(),
+        };
         let is_replaying = || {
             self.raft.voters().len() == 1
                 || self.high_watermark.is_some_and(|it| it > self.applied.end)
         };
         self.raft.is_leader()
             && id.0 >= 0
-            && self.raft.voters().get(id).is_none()
+            && !is_voter
             && (self.committed().topics.count_on_broker(id) > 0
                 || !self.is_active() && is_replaying())
     }
@@ -176,16 +193,19 @@ impl Node {
         if !self.is_active() {
             all.brokers.clear();
         }
+        if !self.raft.is_leader() {
+            all.catching_up.clear();
+        }
         let written = self.snapshots.last.offset;
         all.update(now.time, written, out);
-        let must_wait = |id, brokers: &mut BTreeMap<NodeId, Wanted>| {
+        let must_wait = |fetch: &FetchRequest, brokers: &mut BTreeMap<NodeId, Wanted>| {
+            let id = fetch.fetching_replica();
             let snapshot_end = Some(self.applied.end).filter(|it| *it > written);
             let wanted = Wanted { snapshot_end, until: now.time + WAIT_MAX };
-            self.may_have_partitions(id)
+            self.may_have_partitions(fetch)
                 && (!self.is_active() || brokers.entry(id).or_insert(wanted).snapshot_end.is_some())
         };
-        let free =
-            all.held.extract_if(.., |_, it| !must_wait(it.1.fetching_replica(), &mut all.brokers));
+        let free = all.held.extract_if(.., |_, it| !must_wait(&it.1, &mut all.brokers));
         let free = Vec::from_iter(free);
         self.first_fetches = all;
         let has_released = !free.is_empty();

@@ -97,7 +97,7 @@ impl Node {
             snapshots: SnapshotSchedule {
                 last: recovered.image_id,
                 at: now.time,
-                bytes: recovered.log_bytes_since_image,
+                bytes: 0,
                 burst_until: None,
                 writing: false,
                 rejected: None,
@@ -119,7 +119,6 @@ impl Node {
             controller,
         };
         node.load(now, recovered.image, recovered.image_id, recovered.image_timestamp_ms);
-        node.snapshots.bytes = recovered.log_bytes_since_image;
         node.run_until_idle(now, out);
         node
     }

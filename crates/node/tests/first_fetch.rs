@@ -92,6 +92,8 @@ fn starting_broker_with_a_log_of_an_earlier_epoch_gets_a_current_snapshot() {
     let before = driver.node.status();
     let mut driver = driver.crash_and_restart();
     fetch_from_start(&mut driver, BROKER);
+    // A whole log would send records.
+    driver.step(quorate_node::Event::LogStartMoved { start: 1 });
     let now = driver.node.status();
     driver.ask(18, fetch(BROKER, now.applied, now.epoch, now.epoch, -1));
     driver.pass(Duration::from_secs(5));

@@ -1,7 +1,116 @@
 //! A leader that has just started does not know yet which brokers have partitions.
 
-use super::Pair;
-use quorate_testkit::driver::{config, fetch};
+use super::{Pair, quotas, two_voters};
+use quorate_base::{NodeId, Offset, ReplicaKey, Uuid};
+use quorate_node::{Action, Event, Recovered};
+use quorate_protocol::AnyResponse;
+use quorate_raft::{Endpoint, Voter, VoterSet};
+use quorate_testkit::driver::{config, create_topic, fetch, heartbeat, registration};
+use std::time::Duration;
+
+impl Pair {
+    fn add_broker_with_a_partition(&mut self, id: i32) {
+        let token = self.ask(4, registration(id, 1).into());
+        self.commit();
+        let Some(AnyResponse::BrokerRegistration(registered)) = self.response(token) else {
+            panic!("{:?}", self.actions)
+        };
+        self.ask(2, heartbeat(id, registered.broker_epoch).into());
+        self.commit();
+        self.ask(7, create_topic("t", 1, 1).into());
+        self.commit();
+        assert_eq!(self.node.committed().topics.count_on_broker(NodeId(id)), 1);
+    }
+
+    /// Voter 1 loses the leadership, and wins it again. It has not committed in its new epoch.
+    fn lead_again(&mut self) {
+        self.follow(self.node.status().epoch + 1);
+        self.step(Event::PeerDown { node: NodeId(2) });
+        self.win();
+    }
+
+    fn writes_snapshot(&self) -> bool {
+        self.actions.iter().any(|it| matches!(it, Action::WriteSnapshot(_)))
+    }
+}
+
+#[test]
+fn fetch_before_the_first_commit_sets_no_goal() {
+    let mut pair = Pair::active(two_voters());
+    pair.add_broker_with_a_partition(11);
+    let old = pair.node.raft().log_end();
+    pair.ask(1, quotas(&["later"]));
+    pair.sync();
+    pair.lead_again();
+    let told = |pair: &mut Pair| {
+        let request = fetch(11, old.offset, pair.node.status().epoch, old.epoch, -1);
+        let token = pair.ask(18, request.into());
+        let Some(AnyResponse::Fetch(response)) = pair.response(token) else {
+            panic!("{:?}", pair.actions)
+        };
+        response.responses[0].partitions[0].high_watermark
+    };
+    assert_eq!(told(&mut pair), -1);
+    pair.commit();
+    assert_eq!(told(&mut pair), -1, "the broker still lacks committed records");
+}
+
+/// The leader's image may be from a time when the broker ran.
+#[test]
+fn old_broker_counts_as_starting_until_the_leader_is_active() {
+    let mut pair = Pair::active(two_voters());
+    pair.add_broker_with_a_partition(11);
+    let id = pair.node.raft().log_end();
+    pair.step(Event::SnapshotWritten { id, size_bytes: 1 });
+    pair.step(Event::LogStartMoved { start: id.offset });
+    let is_held = |pair: &mut Pair| {
+        let request = fetch(11, 1, pair.node.status().epoch, id.epoch, Offset::MAX);
+        let token = pair.ask(17, request.into());
+        pair.response(token).is_none()
+    };
+    assert!(!is_held(&mut pair));
+    pair.lead_again();
+    assert!(is_held(&mut pair));
+}
+
+/// Kafka's node with both roles has lost the disk with its metadata.
+#[test]
+fn broker_with_a_voters_id_and_another_directory_gets_a_current_snapshot() {
+    let (config, old_disk) = (two_voters(), Uuid::from_u128(333));
+    let voter = |(id, directory_id): (i32, _)| Voter {
+        key: ReplicaKey { id: NodeId(id), directory_id },
+        listeners: vec![Endpoint { name: "CONTROLLER".into(), host: format!("c{id}"), port: 1 }],
+        kraft_version_range: (0, 1),
+    };
+    let voters = [(1, Some(config.raft.directory_id)), (2, None), (3, Some(old_disk))].map(voter);
+    let mut recovered = Recovered::nothing();
+    recovered.raft.voters = vec![(None, VoterSet::new(voters))];
+    let mut pair = Pair::start_on(recovered, config);
+    pair.win();
+    pair.commit();
+    pair.add_broker_with_a_partition(3);
+    for (directory, waits) in [(old_disk, false), (Uuid::from_u128(444), true)] {
+        let mut request = fetch(3, 0, pair.node.status().epoch, 0, -1);
+        request.topics[0].partitions[0].replica_directory_id = directory;
+        pair.ask(18, request.into());
+        assert_eq!(pair.writes_snapshot(), waits);
+    }
+}
+
+/// The voters have waited for each other for longer than the interval of snapshots.
+#[test]
+fn no_snapshot_comes_before_the_first_metadata() {
+    let mut config = two_voters();
+    config.snapshots.max_interval = Duration::from_millis(100);
+    let mut pair = Pair::start(config);
+    pair.pass(Duration::from_secs(1));
+    pair.win();
+    pair.sync();
+    pair.fetch_all();
+    assert!(pair.node.status().applied > 0 && !pair.writes_snapshot());
+    pair.step(Event::Timeout);
+    assert!(!pair.writes_snapshot());
+}
 
 #[test]
 fn first_fetch_waits_until_an_only_voter_has_read_its_log() {
@@ -13,4 +122,18 @@ fn first_fetch_waits_until_an_only_voter_has_read_its_log() {
     assert!(pair.response(token).is_none(), "{:?}", pair.actions);
     pair.sync();
     assert!(pair.node.is_active() && pair.response(token).is_some(), "{:?}", pair.actions);
+}
+
+#[test]
+fn broker_with_the_same_id_does_not_prolong_the_wait_for_a_snapshot() {
+    let mut pair = Pair::active(two_voters());
+    pair.add_broker_with_a_partition(11);
+    let id = pair.node.raft().log_end();
+    let waiting = pair.ask(18, fetch(11, 0, id.epoch, 0, -1).into());
+    assert!(pair.writes_snapshot());
+    pair.ask(1, quotas(&["later"]));
+    pair.commit();
+    pair.ask(18, fetch(11, id.offset, id.epoch, id.epoch, id.offset).into());
+    pair.step(Event::SnapshotWritten { id, size_bytes: 1 });
+    assert!(pair.response(waiting).is_some(), "{:?}", pair.actions);
 }
