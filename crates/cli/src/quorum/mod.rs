@@ -104,7 +104,7 @@ pub fn command() -> Command {
                     "Makes another voter the leader as soon as it has caught up. The present leader must be Quorate; the new one \
                      may be Kafka's.",
                 )
-                .args([one("node.id of the new leader"), flag("accept-outage", "Transfer even if calls between the voters fail, or ZooKeeper does"), dry_run()]),
+                .args([one("node.id of the new leader"), flag("accept-outage", "Transfer even if calls between the voters fail, ZooKeeper does, or the new leader's disk is slow"), dry_run()]),
         ])
         .after_help(
             "Exit codes: 0 done or yes, 1 failed or refused, 2 wrong usage or configuration, 3 no, or refused to protect data",

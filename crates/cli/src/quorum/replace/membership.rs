@@ -66,7 +66,7 @@ pub(super) fn check_finds_quorum(
         return Ok(());
     }
     Err(refused(format!(
-        "the quorum is dynamic, but {} still has controller.quorum.voters, and none of its addresses leads to controller {}. The listed \
+        "the quorum is dynamic, but {} still has controller.quorum.voters, and no address in that list leads to controller {}. The listed \
          nodes could begin a second quorum. Remove that line, and name the present voters in controller.quorum.bootstrap.servers",
         file.display(),
         view.leader_id
