@@ -254,7 +254,8 @@ impl LogView {
 
     /// The same for a replica that has not compared its log with this one yet. A snapshot would hide a divergence that a whole log shows.
     pub fn validate_for_comparison(&self, offset: Offset, last_epoch: Epoch) -> FetchPosition {
-        if self.start != 0 || offset == 0 {
+        // No record has epoch 0. `backup` and `shadow` ask for the newest snapshot with it.
+        if self.start != 0 || offset == 0 || last_epoch == 0 {
             return self.validate_offset_and_epoch(offset, last_epoch);
         }
         self.validate_pre_recovery_fetch(offset, last_epoch)

@@ -115,6 +115,7 @@ fn comparison_gets_no_snapshot_from_a_whole_log() {
         assert_eq!(answer_to(&mut leader, replica, 7, 1), Answer::Parts(6, 1));
         assert_eq!(answer_to(&mut leader, replica, 5, 1), Answer::Records);
         assert_eq!(answer_to(&mut leader, replica, 0, 0), Answer::Snapshot(8, 4));
+        assert_eq!(answer_to(&mut leader, replica, 1, 0), Answer::Snapshot(8, 4));
     }
 }
 
