@@ -39,8 +39,12 @@ fn slow_disk_does_not_become_the_second_voter() {
     let leader = running::alone(&[]);
     let (node, _server) = slow_observer(&leader, "");
     let line = ["quorum", "-b", &leader.address, "add-controller", "--timeout-ms", "60000"];
-    let answer = quorate(&[&line[..], &["-c", &node.file()]].concat());
-    answer.assert_err(3, "ms to save a small file");
+    // Each attempt is refused. An append that waits for the first save counts as a disk that hangs for a moment.
+    wait_for("the slow saves are the reason", || {
+        let answer = quorate(&[&line[..], &["-c", &node.file()]].concat());
+        assert_eq!(answer.exit_code, 3, "{answer:?}");
+        answer.err.contains("ms to save a small file").then_some(())
+    });
 }
 
 #[test]
