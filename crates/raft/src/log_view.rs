@@ -1,5 +1,5 @@
 use crate::{BatchId, RecoveredState};
-use quorate_base::{Epoch, Offset, OffsetAndEpoch, RECOVERY_EPOCH_MARGIN};
+use quorate_base::{Epoch, Offset, OffsetAndEpoch, RECOVERY_EPOCH_GAP, RECOVERY_EPOCH_MARGIN};
 use std::collections::{BTreeSet, VecDeque};
 
 /// What this crate knows about the log: where it and each epoch start and end, how far it is synced, and which
@@ -254,8 +254,10 @@ impl LogView {
 
     /// The same for a replica that has not compared its log with this one yet. A snapshot would hide a divergence that a whole log shows.
     pub fn validate_for_comparison(&self, offset: Offset, last_epoch: Epoch) -> FetchPosition {
+        // A former voter that could compare would follow a recovery, which may have been a mistake.
+        let is_recovered = self.last_epoch().saturating_sub(last_epoch) >= RECOVERY_EPOCH_GAP;
         // No record has epoch 0. `backup` and `shadow` ask for the newest snapshot with it.
-        if self.start != 0 || offset == 0 || last_epoch == 0 {
+        if self.start != 0 || offset == 0 || last_epoch == 0 || is_recovered {
             return self.validate_offset_and_epoch(offset, last_epoch);
         }
         self.validate_pre_recovery_fetch(offset, last_epoch)
