@@ -266,7 +266,7 @@ impl AsLeader<'_> {
         let (offset, epoch) = (requested.offset, requested.last_epoch);
         let position = match requested.replica.is_some_and(|it| self.voters().contains(it)) {
             true => self.log.validate_offset_and_epoch(offset, epoch),
-            false => self.log.validate_for_comparison(offset, epoch),
+            false => self.observers_position(OffsetAndEpoch { offset, epoch }),
         };
         match position {
             FetchPosition::Snapshot(id) => Decision::Snapshot(id),
@@ -415,6 +415,28 @@ impl AsLeader<'_> {
 }
 
 impl Raft {
+    /// Whether an observer whose log has this end would get a snapshot instead of records.
+    pub fn would_send_snapshot(&self, end: OffsetAndEpoch) -> bool {
+        matches!(self.observers_position(end), FetchPosition::Snapshot(_))
+    }
+
+    fn observers_position(&self, end: OffsetAndEpoch) -> FetchPosition {
+        // A former voter that could compare would follow a recovery, which may have been a mistake.
+        match self.was_recovered_since(end.epoch) {
+            true => self.log.validate_offset_and_epoch(end.offset, end.epoch),
+            false => self.log.validate_for_comparison(end.offset, end.epoch),
+        }
+    }
+
+    /// Whether this fetch names a voter: by its id, and by its directory if it has one. This proves nothing about the sender.
+    pub fn names_voter(&self, request: &FetchRequest) -> bool {
+        let id = request.fetching_replica();
+        match only_partition(request).and_then(|it| known_directory(it.replica_directory_id)) {
+            None => self.voters().get(id).is_some(),
+            directory_id => self.voters().contains(ReplicaKey { id, directory_id }),
+        }
+    }
+
     /// The voter that has sent this fetch, as far as this leader can prove it (`pass.rs`). Any process can name a voter.
     pub fn fetching_voter(&self, request: &FetchRequest) -> Option<NodeId> {
         let (id, pass) =

@@ -1,6 +1,9 @@
 use crate::{BatchId, RecoveredState};
-use quorate_base::{Epoch, Offset, OffsetAndEpoch, RECOVERY_EPOCH_GAP, RECOVERY_EPOCH_MARGIN};
+use quorate_base::{Epoch, Offset, OffsetAndEpoch, RECOVERY_EPOCH_MARGIN};
 use std::collections::{BTreeSet, VecDeque};
+
+/// The ends of this many epochs are remembered after their records have been deleted.
+const DELETED_EPOCHS_MAX: usize = 1000;
 
 /// What this crate knows about the log: where it and each epoch start and end, how far it is synced, and which
 /// snapshots exist.
@@ -12,6 +15,8 @@ pub(crate) struct LogView {
     base_epoch: Option<Epoch>,
     /// (epoch, first offset), both ascending.
     epochs: Vec<(Epoch, Offset)>,
+    /// Where the last epochs before `start` end, ascending. They show a divergence that a snapshot would hide.
+    deleted_epochs: VecDeque<OffsetAndEpoch>,
     persisted: Offset,
     /// The batches that may not be committed, and the last committed one before them. Peers may name any offset, but
     /// only the end of a batch can be committed or be a truncation point. A new leader has to show the last of these
@@ -56,10 +61,13 @@ impl LogView {
         let base = recovered.snapshots.iter().find(|id| id.offset == log.start);
         let base_epoch = if log.start == 0 { Some(0) } else { base.map(|id| id.epoch) };
         let empty = log.start == log.end.offset;
+        let base_epoch = if empty { Some(log.end.epoch) } else { base_epoch };
+        let before_start = base_epoch.map(|epoch| OffsetAndEpoch { offset: log.start, epoch });
         LogView {
             start: log.start,
             end: log.end.offset,
-            base_epoch: if empty { Some(log.end.epoch) } else { base_epoch },
+            base_epoch,
+            deleted_epochs: before_start.into_iter().collect(),
             epochs: log.epoch_starts.clone(),
             persisted: log.end.offset,
             batches: last_batches.iter().copied().collect(),
@@ -183,6 +191,7 @@ impl LogView {
         }
         assert!(start <= self.end, "records that do not exist cannot be deleted");
         self.base_epoch = self.epoch_before(start).or(self.base_epoch);
+        self.remember_epochs_before(start);
         if start == self.end {
             self.epochs.clear();
         } else {
@@ -195,6 +204,15 @@ impl LogView {
         self.start = start;
     }
 
+    fn remember_epochs_before(&mut self, start: Offset) {
+        for (index, &(epoch, _)) in self.epochs.iter().take_while(|it| it.1 < start).enumerate() {
+            let offset = self.epochs.get(index + 1).map_or(start, |next| next.1.min(start));
+            self.deleted_epochs.pop_back_if(|it| it.epoch == epoch);
+            self.deleted_epochs.push_back(OffsetAndEpoch { offset, epoch });
+        }
+        self.deleted_epochs.drain(..self.deleted_epochs.len().saturating_sub(DELETED_EPOCHS_MAX));
+    }
+
     /// A snapshot replaced the whole log.
     pub fn reset_to(&mut self, id: OffsetAndEpoch) {
         self.start = id.offset;
@@ -204,6 +222,7 @@ impl LogView {
         self.batches_from = id.offset;
         self.base_epoch = Some(id.epoch);
         self.epochs.clear();
+        self.deleted_epochs = VecDeque::from([id]);
         self.add_snapshot(id);
     }
 
@@ -249,28 +268,27 @@ impl LogView {
         {
             return FetchPosition::Snapshot(*latest);
         }
-        self.position_by_epochs(fetch_offset, last_fetched_epoch)
+        position_in(self.end_offset_for_epoch(last_fetched_epoch), fetch_offset, last_fetched_epoch)
     }
 
-    /// The same for a replica that has not compared its log with this one yet. A snapshot would hide a divergence that a whole log shows.
+    /// The same for a replica that has not compared its log with this one yet. It gets a snapshot only if its log does not diverge, or
+    /// if nothing is known about its last epoch.
     pub fn validate_for_comparison(&self, offset: Offset, last_epoch: Epoch) -> FetchPosition {
-        // A former voter that could compare would follow a recovery, which may have been a mistake.
-        let is_recovered = self.last_epoch().saturating_sub(last_epoch) >= RECOVERY_EPOCH_GAP;
         // No record has epoch 0. `backup` and `shadow` ask for the newest snapshot with it.
-        if self.start != 0 || offset == 0 || last_epoch == 0 || is_recovered {
-            return self.validate_offset_and_epoch(offset, last_epoch);
-        }
-        self.validate_pre_recovery_fetch(offset, last_epoch)
-            .unwrap_or_else(|| self.position_by_epochs(offset, last_epoch))
+        let known = self.known_end_of(last_epoch).filter(|_| offset > 0 && last_epoch > 0);
+        let position = self.validate_pre_recovery_fetch(offset, last_epoch);
+        known
+            .map(|known| position.unwrap_or(position_in(known, offset, last_epoch)))
+            .filter(|it| *it != FetchPosition::Valid || offset >= self.start)
+            .unwrap_or_else(|| self.validate_offset_and_epoch(offset, last_epoch))
     }
 
-    fn position_by_epochs(&self, fetch_offset: Offset, last_fetched_epoch: Epoch) -> FetchPosition {
-        let known = self.end_offset_for_epoch(last_fetched_epoch);
-        if known.epoch != last_fetched_epoch || known.offset < fetch_offset {
-            FetchPosition::Diverging(known)
-        } else {
-            FetchPosition::Valid
+    /// The end of `epoch`, or of the largest epoch below it, also among the deleted records.
+    fn known_end_of(&self, epoch: Epoch) -> Option<OffsetAndEpoch> {
+        if self.epochs.first().is_some_and(|(first, _)| *first <= epoch) {
+            return Some(self.end_offset_for_epoch(epoch));
         }
+        self.deleted_epochs.iter().rfind(|it| it.epoch <= epoch).copied()
     }
 
     /// Checks a replica that was not part of a recovery (`quorate recover`) and has all records that were kept, or
@@ -310,6 +328,15 @@ impl LogView {
             local.offset
         };
         point.clamp(self.start, self.end)
+    }
+}
+
+/// Compares the end of a replica's log with the end that the leader knows for that epoch, or for the next smaller one.
+fn position_in(known: OffsetAndEpoch, offset: Offset, last_epoch: Epoch) -> FetchPosition {
+    if known.epoch != last_epoch || known.offset < offset {
+        FetchPosition::Diverging(known)
+    } else {
+        FetchPosition::Valid
     }
 }
 
@@ -414,6 +441,40 @@ mod tests {
         // After a restart, the log can start with a segment that no snapshot ends at.
         let log = self::log(15, &[(10_002, 15)], 20, &[(17, 10_002)]);
         assert_eq!(log.validate_offset_and_epoch(15, 2), FetchPosition::Snapshot(at(17, 10_002)));
+    }
+
+    /// The oracle is the same log without retention.
+    #[test]
+    fn retention_hides_no_divergence() {
+        let whole = log(0, &[(1, 0), (3, 4), (4, 5), (7, 9)], 12, &[(12, 7)]);
+        for (first, second) in (1..=12).flat_map(|first| (first..=12).map(move |it| (first, it))) {
+            let mut log = whole.clone();
+            log.move_start(first);
+            log.move_start(second);
+            for (offset, epoch) in (1..15).flat_map(|offset| (1..9).map(move |it| (offset, it))) {
+                let expected = match whole.validate_for_comparison(offset, epoch) {
+                    FetchPosition::Valid if offset < second => FetchPosition::Snapshot(at(12, 7)),
+                    other => other,
+                };
+                let got = log.validate_for_comparison(offset, epoch);
+                assert_eq!(got, expected, "({offset}, {epoch}) with starts {first}, {second}");
+            }
+        }
+    }
+
+    #[test]
+    fn replica_from_before_all_known_epochs_gets_a_snapshot() {
+        let mut log = log(0, &[(1, 0)], 10, &[]);
+        log.reset_to(at(100, 7));
+        assert_eq!(log.validate_for_comparison(50, 6), FetchPosition::Snapshot(at(100, 7)));
+        for epoch in 8..2000 {
+            log.append(batch(log.end, log.end + 1, epoch));
+        }
+        let end = log.end();
+        log.add_snapshot(end);
+        log.move_start(end.offset);
+        assert_eq!(log.deleted_epochs.len(), DELETED_EPOCHS_MAX);
+        assert_eq!(log.validate_for_comparison(105, 8), FetchPosition::Snapshot(end));
     }
 
     #[test]

@@ -522,12 +522,6 @@ impl Raft {
         self.log.start()
     }
 
-    /// Whether an observer whose log has this end would get a snapshot instead of records.
-    pub fn would_send_snapshot(&self, end: OffsetAndEpoch) -> bool {
-        let position = self.log.validate_for_comparison(end.offset, end.epoch);
-        matches!(position, crate::log_view::FetchPosition::Snapshot(_))
-    }
-
     /// All records below are synced to the local disk.
     pub fn persisted(&self) -> Offset {
         self.log.persisted()

@@ -119,6 +119,17 @@ fn comparison_gets_no_snapshot_from_a_whole_log() {
     }
 }
 
+/// Old copies have elected this leader. The snapshot for a starting broker has let the retention delete its log.
+#[test]
+fn comparison_gets_the_divergence_after_the_retention() {
+    let mut leader = leading(0, &[(1, 0), (4, 6)], 9, &[(8, 4)]);
+    leader.step(Event::LogStartMoved { start: 8 });
+    for replica in [-1, 11] {
+        assert_eq!(answer_to(&mut leader, replica, 7, 1), Answer::Parts(6, 1));
+        assert_eq!(answer_to(&mut leader, replica, 5, 1), Answer::Snapshot(8, 4));
+    }
+}
+
 #[test]
 fn positions_in_log_starting_at_snapshot() {
     let mut leader = leading(3, &[(2, 3), (4, 6)], 9, &[(3, 2), (7, 4)]);
