@@ -67,6 +67,7 @@ mod security_guide;
 mod setting_values;
 mod shadow;
 mod snapshot_install;
+mod starting_brokers;
 mod static_to_dynamic;
 mod storm;
 mod tool_transcripts;
