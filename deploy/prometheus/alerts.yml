@@ -94,6 +94,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} reports a broker that cannot register."
           runbook: docs/guide/monitor.md#quoratebrokerrejected
+      - alert: QuorateOldSnapshotSent
+        expr: 'quorate_incident_active{job="quorate",kind="old_snapshot_sent"} == 1'
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.instance }} has sent old metadata to a starting broker."
+          runbook: docs/guide/monitor.md#quorateoldsnapshotsent
       - alert: QuorateBrokerStuck
         expr: 'quorate_incident_active{job="quorate",kind="broker_stuck"} == 1'
         for: 1m

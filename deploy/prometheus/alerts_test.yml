@@ -553,6 +553,7 @@ tests:
       - { series: 'quorate_incident_active{cluster="main",instance="c2",job="quorate",kind="certificate_expires"}', values: '0+0x10 1+0x10' }
       - { series: 'quorate_certificate_expiry_timestamp_seconds{cluster="main",instance="c2",job="quorate"}', values: '86400+0x21' }
       - { series: 'quorate_incident_active{cluster="main",instance="c1",job="quorate",kind="broker_rejected"}', values: '0+0x10 1+0x10' }
+      - { series: 'quorate_incident_active{cluster="main",instance="c1",job="quorate",kind="old_snapshot_sent"}', values: '0+0x10 1+0x10' }
       - { series: 'quorate_incident_active{cluster="main",instance="c1",job="quorate",kind="broker_stuck"}', values: '0+0x10 1+0x10' }
       - { series: 'quorate_incident_active{cluster="main",instance="c1",job="quorate",kind="changes_refused"}', values: '0+0x10 1+0x10' }
     alert_rule_test:
@@ -626,6 +627,16 @@ tests:
             exp_annotations:
               summary: 'c1 reports a broker that cannot register.'
               runbook: docs/guide/monitor.md#quoratebrokerrejected
+      - alertname: QuorateOldSnapshotSent
+        eval_time: 8m
+        exp_alerts: []
+      - alertname: QuorateOldSnapshotSent
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: { cluster: 'main', instance: 'c1', job: 'quorate', kind: 'old_snapshot_sent', severity: 'page' }
+            exp_annotations:
+              summary: 'c1 has sent old metadata to a starting broker.'
+              runbook: docs/guide/monitor.md#quorateoldsnapshotsent
       - alertname: QuorateBrokerStuck
         eval_time: 8m
         exp_alerts: []

@@ -31,6 +31,8 @@ pub enum Incident {
     ControllersDenied,
     /// Partitions got a leader that may lack acknowledged records.
     UncleanElection,
+    /// A broker has started with an old snapshot. It may have set recent partitions aside.
+    OldSnapshotSent,
     /// A broker cannot register, or could not register again. Or the broker of a combined node does not run.
     BrokerRejected,
     /// A broker sends heartbeats, but applies no more metadata.
@@ -53,13 +55,14 @@ pub enum Incident {
 
 impl Incident {
     /// All kinds, the most urgent first.
-    pub const ALL: [Incident; 15] = [
+    pub const ALL: [Incident; 16] = [
         Incident::SecondQuorum,
         Incident::NoLeader,
         Incident::DuplicateNode,
         Incident::LoginRefused,
         Incident::ControllersDenied,
         Incident::UncleanElection,
+        Incident::OldSnapshotSent,
         Incident::BrokerRejected,
         Incident::BrokerStuck,
         Incident::ChangesRefused,
@@ -91,6 +94,9 @@ impl Incident {
                 ("controllers_denied", "The authorizer denies the controllers")
             }
             Incident::UncleanElection => ("unclean_election", "Records may be lost"),
+            Incident::OldSnapshotSent => {
+                ("old_snapshot_sent", "A broker may have set partitions aside")
+            }
             Incident::BrokerRejected => ("broker_rejected", "A broker cannot start or register"),
             Incident::CertificateExpires => {
                 ("certificate_expires", "A certificate or credential expires")

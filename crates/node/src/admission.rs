@@ -4,14 +4,41 @@
 //! AddRaftVoter in any user's name, and can give itself any permission that way. But with `quorate.controller.principals`, only a
 //! controller can register an address. So all other clients can add a voter only at an address that it has registered.
 
+use crate::action::LogLevel;
 use crate::node::Node;
 use quorate_base::{NodeId, Time};
-use quorate_controller::{RequestContext, is_from_controller};
+use quorate_controller::{Action as ControllerAction, RequestContext, is_from_controller};
 use quorate_metadata::Listener;
 use quorate_protocol::messages::{AddRaftVoterRequest, AddRaftVoterResponse};
 use quorate_protocol::{AnyResponse, ControllerRequest, ErrorCode};
+use std::time::Duration;
+
+/// The time between two warnings about denied elections. Anyone who reaches the port can cause them.
+const WARN_AGAIN: Duration = Duration::from_secs(60);
 
 impl Node {
+    /// Without a leader, this node cannot learn of a new ACL. And the caller gets no reason: Kafka's controller would exit if it did.
+    fn warn_of_denied_election(
+        &mut self,
+        now: Time,
+        context: &RequestContext,
+        request: &ControllerRequest,
+    ) {
+        let is_election =
+            matches!(request, ControllerRequest::Vote(_) | ControllerRequest::BeginQuorumEpoch(_));
+        let is_due = self.warned_of_denial.is_none_or(|it| now.since(it) >= WARN_AGAIN);
+        if !is_election || !is_due || self.raft.leader().is_some() {
+            return;
+        }
+        self.warned_of_denial = Some(now);
+        let message = format!(
+            "this node has no leader, and has denied an election request of {} from {}. It may have missed the ACL for that user. If \
+             that is a controller, add its user to super.users of this node, and restart it",
+            context.principal, context.client_address
+        );
+        self.from_controller.push_back(ControllerAction::Log { level: LogLevel::Warn, message });
+    }
+
     /// Lets a request pass to raft, or returns the response that refuses it.
     pub(crate) fn admit(
         &mut self,
@@ -21,6 +48,7 @@ impl Node {
     ) -> Option<AnyResponse> {
         let is_voter = |id| self.raft.voters().get(id).is_some();
         if let Some(response) = self.controller.deny(context, request, is_voter) {
+            self.warn_of_denied_election(now, context, request);
             return Some(response);
         }
         self.note_voter_user(context, request);

@@ -2,16 +2,17 @@
 //!
 //! Kafka's broker counts as caught up at the end of whatever it has fetched so far. With an older snapshot, or a part of the log, it
 //! would set aside the folders of later partitions, lead them empty, and delete records by an earlier retention. So if it needs a
-//! snapshot, its fetch waits until the leader has written one with all that was committed before. If it needs records, it gets no high
-//! watermark until it has all those.
+//! snapshot, its fetch waits until the leader has written one with all that was committed before. If it needs records, only a response
+//! that reaches the high watermark tells it that value.
 
 use crate::RequestId;
 use crate::action::{Action, LogLevel};
 use crate::node::Node;
-use quorate_base::{Incident, NodeId, Now, Offset, OffsetAndEpoch, ReplicaKey, Time};
+use quorate_base::{Incident, NodeId, Now, Offset, OffsetAndEpoch, Time};
 use quorate_controller::RequestContext;
 use quorate_protocol::messages::FetchRequest;
 use quorate_protocol::messages::fetch_request::FetchPartition;
+use quorate_protocol::messages::fetch_response::PartitionData;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -28,10 +29,8 @@ pub(crate) struct FirstFetches {
     held: BTreeMap<RequestId, (RequestContext, FetchRequest)>,
     brokers: BTreeMap<NodeId, Wanted>,
     next_snapshot_at: Option<Time>,
-    /// The high watermark when each broker began to fetch records, and when it last did.
-    catching_up: BTreeMap<NodeId, (Offset, Time)>,
-    /// The last fetch whose response must not have a high watermark. It has records, so it is sent in the same step.
-    pub(crate) too_early: Option<RequestId>,
+    /// The fetch that raft handles in this step, if it is a starting broker's.
+    starting: Option<RequestId>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -45,6 +44,20 @@ struct Wanted {
 impl FirstFetches {
     pub(crate) fn cancel(&mut self, token: RequestId) {
         self.held.remove(&token);
+    }
+
+    /// Takes the high watermark out of a response to a starting broker, unless its records reach it. The end of records that still
+    /// have to be read from the disk is not known. A fetch that raft has parked was at the end of the log.
+    pub(crate) fn hide_early_high_watermark(
+        &mut self,
+        token: RequestId,
+        records_end: Option<Offset>,
+        response: &mut PartitionData,
+    ) {
+        let is_starting = self.starting.take_if(|it| *it == token).is_some();
+        if is_starting && records_end.is_none_or(|it| it < response.high_watermark) {
+            response.high_watermark = -1;
+        }
     }
 
     /// No broker waits for another attempt.
@@ -86,10 +99,10 @@ impl FirstFetches {
             if end > written {
                 let message = format!(
                     "broker {id} needs a snapshot, and no current one could be written for it. It may set aside the folders \
-                     of recent partitions as *-stray. Look for those before it leads them"
+                     of recent partitions as *-stray. If its log directories have such folders, stop it and run `quorate check-broker`"
                 );
                 out.push(Action::Log {
-                    level: LogLevel::Incident(Incident::SnapshotFails),
+                    level: LogLevel::Incident(Incident::OldSnapshotSent),
                     message,
                 });
             }
@@ -126,26 +139,12 @@ impl Node {
         None
     }
 
-    /// Notes whether the response to this fetch would give a starting broker a high watermark too early.
-    pub(crate) fn note_catching_up(&mut self, now: Time, token: RequestId, fetch: &FetchRequest) {
-        let (id, Some(at)) = (fetch.fetching_replica(), self.position(fetch)) else { return };
-        // A new leader's own value may be long out of date until its first commit. It sends none before that.
-        let Some(committed) = self.raft.leader_high_watermark() else { return };
-        if !self.is_starting(id, at) || !self.may_have_partitions(fetch) {
-            self.first_fetches.catching_up.remove(&id);
-            return;
-        }
-        // The goal stays, or a broker on a busy cluster might never reach it.
-        let known =
-            self.first_fetches.catching_up.get(&id).filter(|(_, last)| now < *last + REPEAT_WITHIN);
-        let goal = known.map_or(committed, |it| it.0);
-        // During a replay, any id gets here.
-        if self.committed().topics.count_on_broker(id) != 0 {
-            self.first_fetches.catching_up.insert(id, (goal, now));
-        }
-        if at.fetch_offset < goal {
-            self.first_fetches.too_early = Some(token);
-        }
+    /// Notes whether the fetch that raft gets next is a starting broker's.
+    pub(crate) fn note_starting_broker(&mut self, token: RequestId, fetch: &FetchRequest) {
+        let id = fetch.fetching_replica();
+        let is_starting = self.position(fetch).is_some_and(|at| self.is_starting(id, at));
+        self.first_fetches.starting =
+            (is_starting && self.may_have_partitions(fetch)).then_some(token);
     }
 
     /// Where a replica fetches, unless raft will refuse that.
@@ -169,20 +168,14 @@ impl Node {
     /// only after its replay. It holds no unknown replica before its first commit, which may need that one.
     fn may_have_partitions(&self, fetch: &FetchRequest) -> bool {
         let id = fetch.fetching_replica();
-        // Kafka's node with both roles keeps a voter's id when it loses the disk with its metadata.
-        let directory_id =
-            self.position(fetch).map(|it| it.replica_directory_id).filter(|it| !it.is_zero());
-        let is_voter = match directory_id {
-            Some(_) => self.raft.voters().contains(ReplicaKey { id, directory_id }),
-            None => self.raft.voters().get(id).is_some(),
-        };
         let is_replaying = || {
             self.raft.voters().len() == 1
                 || self.high_watermark.is_some_and(|it| it > self.applied.end)
         };
         self.raft.is_leader()
             && id.0 >= 0
-            && !is_voter
+            // Kafka's node with both roles keeps a voter's id when it loses the disk with its metadata, but not its directory.
+            && !self.raft.names_voter(fetch)
             && (self.committed().topics.count_on_broker(id) > 0
                 || !self.is_active() && is_replaying())
     }
@@ -192,9 +185,6 @@ impl Node {
         let mut all = std::mem::take(&mut self.first_fetches);
         if !self.is_active() {
             all.brokers.clear();
-        }
-        if !self.raft.is_leader() {
-            all.catching_up.clear();
         }
         let written = self.snapshots.last.offset;
         all.update(now.time, written, out);

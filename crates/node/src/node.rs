@@ -44,6 +44,8 @@ pub struct Node {
     pub(crate) voter_users: Arc<BTreeMap<NodeId, (OwnLogin, std::net::IpAddr)>>,
     /// When a user of `quorate.controller.principals` last fetched with each id.
     pub(crate) controller_fetches: BTreeMap<NodeId, Time>,
+    /// When this node last warned that it has denied an election.
+    pub(crate) warned_of_denial: Option<Time>,
     from_raft: VecDeque<RaftAction>,
     pub(crate) from_controller: VecDeque<ControllerAction>,
     /// What was published last, with the end of the applied records.
@@ -111,6 +113,7 @@ impl Node {
             first_fetches: FirstFetches::default(),
             voter_users: Arc::default(),
             controller_fetches: BTreeMap::new(),
+            warned_of_denial: None,
             from_raft: raft_actions.into(),
             from_controller: VecDeque::new(),
             published: None,
@@ -348,7 +351,7 @@ impl Node {
         request: ControllerRequest,
     ) {
         if let ControllerRequest::Fetch(fetch) = &request {
-            self.note_catching_up(now.time, token, fetch);
+            self.note_starting_broker(token, fetch);
         }
         let Ok(mut request) = PeerRequest::try_from(AnyRequest::from(request)) else {
             unreachable!("raft handles exactly the APIs of its request type");

@@ -49,11 +49,12 @@ impl Node {
                 out.push(Action::Respond { token: token.0, response })
             }
             RaftAction::RespondFetch { token, mut response, read } => {
-                if self.first_fetches.too_early.take_if(|it| *it == token.0).is_some() {
-                    only_partition(&mut response).high_watermark = -1;
-                }
-                match self.tail.read(read, copies) {
-                    Some(bytes) => {
+                let records = self.tail.read(read, copies);
+                let (end, partition) =
+                    (records.as_ref().map(|it| it.1), only_partition(&mut response));
+                self.first_fetches.hide_early_high_watermark(token.0, end, partition);
+                match records {
+                    Some((bytes, _)) => {
                         only_partition(&mut response).records = Some(bytes);
                         let response = AnyResponse::Fetch(response);
                         out.push(Action::Respond { token: token.0, response });

@@ -98,9 +98,9 @@ impl LogTail {
         self.end = end;
     }
 
-    /// Whole batches from the one that contains `from`, before `end`, of about `max_bytes` but at least one. `None` if
-    /// the tail starts after `from`.
-    pub fn read(&self, read: LogRead, copies: &mut Copies) -> Option<Bytes> {
+    /// Whole batches from the one that contains `from`, before `end`, of about `max_bytes` but at least one, and their end.
+    /// `None` if the tail starts after `from`.
+    pub fn read(&self, read: LogRead, copies: &mut Copies) -> Option<(Bytes, Offset)> {
         let LogRead { from, end, max_bytes, is_for_voter } = read;
         let batches = || Some(self.from(from)?.take_while(|batch| batch.end_offset <= end));
         let first = batches()?.next()?;
@@ -115,18 +115,18 @@ impl LogTail {
         }
         let range = (first.base_offset, last.end_offset, last.epoch);
         if let Some((_, copy)) = copies.last.as_ref().filter(|it| it.0 == range) {
-            return Some(copy.clone());
+            return Some((copy.clone(), last.end_offset));
         }
         let has_room = is_for_voter || copies.bytes + size <= STEP_COPY_MAX;
         if last.end_offset == first.end_offset || !has_room {
-            return Some(first.bytes.clone());
+            return Some((first.bytes.clone(), first.end_offset));
         }
         let mut copy = BytesMut::with_capacity(size);
         for batch in batches()?.take_while(|it| it.end_offset <= last.end_offset) {
             copy.extend_from_slice(&batch.bytes);
         }
         copies.bytes += size;
-        Some(copies.last.insert((range, copy.freeze())).1.clone())
+        Some((copies.last.insert((range, copy.freeze())).1.clone(), last.end_offset))
     }
 
     /// The batches from the one that contains `from`; `None` if the tail starts after `from`.
@@ -169,24 +169,13 @@ mod tests {
     #[test]
     fn reads_whole_batches_and_at_least_one() {
         let tail = tail();
-        assert_eq!(
-            tail.read(part(10, 16, 100), &mut Copies::default()).as_deref(),
-            Some(&b"aabbbc"[..])
-        );
-        assert_eq!(
-            tail.read(part(11, 16, 5), &mut Copies::default()).as_deref(),
-            Some(&b"aabbb"[..])
-        );
-        assert_eq!(
-            tail.read(part(13, 16, 1), &mut Copies::default()).as_deref(),
-            Some(&b"bbb"[..])
-        );
-        assert_eq!(
-            tail.read(part(10, 15, 100), &mut Copies::default()).as_deref(),
-            Some(&b"aabbb"[..])
-        );
-        assert_eq!(tail.read(part(9, 16, 100), &mut Copies::default()), None);
-        assert_eq!(tail.read(part(16, 16, 100), &mut Copies::default()), None);
+        let read = |from, end, max| tail.read(part(from, end, max), &mut Copies::default());
+        assert_eq!(read(10, 16, 100), Some(("aabbbc".into(), 16)));
+        assert_eq!(read(11, 16, 5), Some(("aabbb".into(), 15)));
+        assert_eq!(read(13, 16, 1), Some(("bbb".into(), 15)));
+        assert_eq!(read(10, 15, 100), Some(("aabbb".into(), 15)));
+        assert_eq!(read(9, 16, 100), None);
+        assert_eq!(read(16, 16, 100), None);
     }
 
     #[test]
@@ -195,7 +184,7 @@ mod tests {
         tail.push(LogAppend { bytes: bytes.clone(), ..batch(16, 17, b"") }, 0);
         tail.push(batch(17, 18, b"d"), 0);
         assert_eq!(
-            tail.read(part(16, 18, 8 << 20), &mut Copies::default()).map(|it| it.as_ptr()),
+            tail.read(part(16, 18, 8 << 20), &mut Copies::default()).map(|it| it.0.as_ptr()),
             Some(bytes.as_ptr())
         );
     }
@@ -206,7 +195,7 @@ mod tests {
         (0..256).for_each(|offset| tail.push(batch(offset, offset + 1, &[0; 1024]), 0));
         let in_one_step = |max_bytes: fn(u32) -> u32| {
             let mut copies = Copies::default();
-            let read = |number| tail.read(part(0, 256, max_bytes(number)), &mut copies).unwrap();
+            let read = |number| tail.read(part(0, 256, max_bytes(number)), &mut copies).unwrap().0;
             let responses = Vec::from_iter((0..1000).map(read));
             let buffers = BTreeMap::from_iter(responses.iter().map(|it| (it.as_ptr(), it.len())));
             (buffers.values().sum::<usize>(), responses[999].len())

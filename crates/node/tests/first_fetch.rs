@@ -2,6 +2,7 @@
 
 use quorate_base::Offset;
 use quorate_protocol::AnyResponse;
+use quorate_protocol::messages::FetchRequest;
 use quorate_testkit::driver::{Driver, config, create_topic, fetch};
 use std::time::Duration;
 
@@ -71,30 +72,45 @@ fn starting_broker_gets_a_high_watermark_only_with_all_earlier_changes() {
     let mut driver = with_topic();
     let early = driver.node.status().applied;
     driver.ask(7, create_topic("later", 1, 1));
-    let goal = driver.node.status().applied;
-    let told = |driver: &mut Driver, from, known| {
+    let middle = driver.node.status().applied;
+    driver.ask(7, create_topic("last", 1, 1));
+    let end = driver.node.status().applied;
+    // Each response has one batch.
+    let mut told = |from, known| {
         let epoch = driver.node.status().epoch;
-        let response = driver.ask(18, fetch(BROKER, from, epoch, epoch, known));
+        let request = FetchRequest { max_bytes: 1, ..fetch(BROKER, from, epoch, epoch, known) };
+        let response = driver.ask(18, request);
         let AnyResponse::Fetch(response) = response else { panic!("{response:?}") };
         response.responses[0].partitions[0].high_watermark
     };
-    assert_eq!(told(&mut driver, early, early), goal, "this broker runs");
-    assert_eq!(told(&mut driver, early, Offset::MAX), goal, "so does this one of Kafka 3.9");
-    assert_eq!(told(&mut driver, early, -1), -1);
-    driver.ask(7, create_topic("meanwhile", 1, 1));
-    assert!(told(&mut driver, goal, -1) > goal);
+    assert_eq!(told(early, early), end, "this broker runs");
+    assert_eq!(told(early, Offset::MAX), end, "so does this one of Kafka 3.9");
+    assert_eq!(told(early, -1), -1);
+    assert_eq!(told(middle, -1), end);
+    assert_eq!(told(early, -1), -1, "it has started again, with an old log");
 }
 
-/// The leader has that part of the log, but sends a snapshot to a replica from an earlier epoch.
+/// Nothing tells the node how many records the disk will return.
+#[test]
+fn records_from_the_disk_come_without_a_high_watermark() {
+    let driver = with_topic();
+    let before = driver.node.status();
+    let mut driver = driver.crash_and_restart();
+    let epoch = driver.node.status().epoch;
+    let response = driver.ask(18, fetch(BROKER, 1, epoch, before.epoch, -1));
+    let AnyResponse::Fetch(response) = response else { panic!("{response:?}") };
+    assert_eq!(response.responses[0].partitions[0].high_watermark, -1);
+}
+
+/// The leader has deleted the records that follow the broker's log.
 #[test]
 fn starting_broker_with_a_log_of_an_earlier_epoch_gets_a_current_snapshot() {
     let driver = with_topic();
     let before = driver.node.status();
     let mut driver = driver.crash_and_restart();
     fetch_from_start(&mut driver, BROKER);
-    // A whole log would send records.
-    driver.step(quorate_node::Event::LogStartMoved { start: 1 });
     let now = driver.node.status();
+    driver.step(quorate_node::Event::LogStartMoved { start: now.applied });
     driver.ask(18, fetch(BROKER, now.applied, now.epoch, now.epoch, -1));
     driver.pass(Duration::from_secs(5));
     driver.ask(7, create_topic("later", 1, 1));

@@ -1,9 +1,11 @@
 //! A leader that has just started does not know yet which brokers have partitions.
 
 use super::{Pair, quotas, two_voters};
-use quorate_base::{NodeId, Offset, ReplicaKey, Uuid};
-use quorate_node::{Action, Event, Recovered};
-use quorate_protocol::AnyResponse;
+use quorate_base::{Incident, NodeId, Offset, ReplicaKey, Uuid};
+use quorate_controller::{AuthorizerConfig, Principal, RequestContext};
+use quorate_node::{Action, Event, LogLevel, Recovered};
+use quorate_protocol::messages::VoteRequest;
+use quorate_protocol::{AnyResponse, ControllerRequest};
 use quorate_raft::{Endpoint, Voter, VoterSet};
 use quorate_testkit::driver::{config, create_topic, fetch, heartbeat, registration};
 use std::time::Duration;
@@ -35,7 +37,7 @@ impl Pair {
 }
 
 #[test]
-fn fetch_before_the_first_commit_sets_no_goal() {
+fn fetch_before_the_first_commit_does_not_count_as_caught_up() {
     let mut pair = Pair::active(two_voters());
     pair.add_broker_with_a_partition(11);
     let old = pair.node.raft().log_end();
@@ -43,7 +45,8 @@ fn fetch_before_the_first_commit_sets_no_goal() {
     pair.sync();
     pair.lead_again();
     let told = |pair: &mut Pair| {
-        let request = fetch(11, old.offset, pair.node.status().epoch, old.epoch, -1);
+        let mut request = fetch(11, old.offset, pair.node.status().epoch, old.epoch, -1);
+        request.max_bytes = 1;
         let token = pair.ask(18, request.into());
         let Some(AnyResponse::Fetch(response)) = pair.response(token) else {
             panic!("{:?}", pair.actions)
@@ -136,4 +139,38 @@ fn broker_with_the_same_id_does_not_prolong_the_wait_for_a_snapshot() {
     pair.ask(18, fetch(11, id.offset, id.epoch, id.epoch, id.offset).into());
     pair.step(Event::SnapshotWritten { id, size_bytes: 1 });
     assert!(pair.response(waiting).is_some(), "{:?}", pair.actions);
+}
+
+#[test]
+fn snapshot_that_hangs_ends_in_an_incident() {
+    let mut pair = Pair::active(two_voters());
+    pair.add_broker_with_a_partition(11);
+    let waiting = pair.ask(18, fetch(11, 0, pair.node.status().epoch, 0, -1).into());
+    for _ in 0..30 {
+        assert!(pair.response(waiting).is_none());
+        pair.sync();
+        pair.fetch_all();
+        pair.pass(Duration::from_secs(1));
+        pair.step(Event::Timeout);
+    }
+    let wanted = LogLevel::Incident(Incident::OldSnapshotSent);
+    let is_incident = |it: &_| matches!(it, Action::Log { level, .. } if *level == wanted);
+    assert!(pair.actions.iter().any(is_incident) && pair.response(waiting).is_some());
+}
+
+#[test]
+fn voter_without_a_leader_names_the_user_whose_election_it_denies() {
+    let mut config = two_voters();
+    config.controller.authorizer = Some(AuthorizerConfig::default());
+    let mut pair = Pair::start(config);
+    let mut warnings = || {
+        pair.actions.clear();
+        let context =
+            RequestContext { principal: Principal::user("new"), ..RequestContext::internal(1) };
+        pair.ask_as(context, ControllerRequest::Vote(VoteRequest::default()));
+        let names =
+            |it: &&_| matches!(it, Action::Log { message, .. } if message.contains("User:new"));
+        pair.actions.iter().filter(names).count()
+    };
+    assert_eq!([warnings(), warnings()], [1, 0]);
 }

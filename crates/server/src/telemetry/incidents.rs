@@ -19,8 +19,8 @@ pub const REPORT_AGAIN: Duration = Duration::from_secs(60);
 fn lasts(kind: Incident) -> Duration {
     match kind {
         Incident::Election => Duration::ZERO,
-        // It is reported only once.
-        Incident::UncleanElection => Duration::from_secs(3_600),
+        // These are reported only once.
+        Incident::UncleanElection | Incident::OldSnapshotSent => Duration::from_secs(3_600),
         // The next attempt may be hours away. Its success ends the incident.
         Incident::SnapshotFails => Duration::from_secs(7 * 86_400),
         _ => REPORT_AGAIN * 5 / 2,
