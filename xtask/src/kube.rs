@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Has to be the version in `xtask/kube/go.mod`.
-const KUBERNETES: &str = "1.36.3";
+const KUBERNETES: &str = "1.37.2";
 
 /// The programs with their Go packages.
 const PROGRAMS: [(&str, &str); 5] = [
@@ -177,11 +177,12 @@ fn build(source: &Path, folder: &Path) -> Result<(), String> {
     for name in ["go.mod", "go.sum"] {
         fs::copy(source.join(name), module.join(name)).map_err(|error| fault(&module, &error))?;
     }
+    let minor = KUBERNETES.split('.').nth(1).unwrap_or_default();
     for (name, package) in missing(folder) {
         println!("building {name} for Kubernetes {KUBERNETES}, once");
         let version = format!(
             "-s -w -X k8s.io/component-base/version.gitVersion=v{KUBERNETES} \
-             -X k8s.io/component-base/version.gitMajor=1 -X k8s.io/component-base/version.gitMinor=36"
+             -X k8s.io/component-base/version.gitMajor=1 -X k8s.io/component-base/version.gitMinor={minor}"
         );
         let (part, program) = (folder.join(format!("{name}.part")), folder.join(name));
         let mut build = Command::new("go");
@@ -189,7 +190,7 @@ fn build(source: &Path, folder: &Path) -> Result<(), String> {
         build.current_dir(&module).env("CGO_ENABLED", "0");
         run(build).map_err(|why| {
             format!(
-                "{why}\nGo 1.26 is needed to build Kubernetes. With micromamba, nothing is built"
+                "{why}\nGo 1.27 is needed to build Kubernetes. With micromamba, nothing is built"
             )
         })?;
         fs::rename(&part, &program).map_err(|error| fault(&program, &error))?;
