@@ -202,3 +202,23 @@ apis! {
     ExpireDelegationToken: PER_RESOURCE, ActiveController, Change, code;
         FORWARDED, "delegation tokens", [48, 373];
 }
+
+/// Whether the response tells a client that its change is in effect. That needs a commit even if the metadata already has the change:
+/// this node may have been replaced, and the new leader may have stored another value.
+pub(crate) fn confirms_a_change(request: &ControllerRequest, response: &AnyResponse) -> bool {
+    let has_success = || response.error_codes().contains(&0);
+    match (request, response) {
+        (ControllerRequest::AlterClientQuotas(it), _) => !it.validate_only && has_success(),
+        (ControllerRequest::AlterConfigs(it), _) => !it.validate_only && has_success(),
+        (ControllerRequest::IncrementalAlterConfigs(it), _) => !it.validate_only && has_success(),
+        (ControllerRequest::CreateAcls(_) | ControllerRequest::DeleteAcls(_), _) => has_success(),
+        (ControllerRequest::UpdateFeatures(asked), AnyResponse::UpdateFeatures(it)) => {
+            !asked.validate_only && it.error_code == 0
+        }
+        (_, AnyResponse::AlterPartitionReassignments(it)) => {
+            it.responses.iter().flat_map(|it| &it.partitions).any(|it| it.error_code == 0)
+        }
+        // The other changes have records whenever they succeed.
+        _ => false,
+    }
+}

@@ -6,7 +6,7 @@ mod steps;
 
 use crate::access::{Access, refusal};
 use crate::activation::activate;
-use crate::apis::{Handler, client_timeout, effect, handler};
+use crate::apis::{Handler, client_timeout, confirms_a_change, effect, handler};
 use crate::backlog::{Backlog, BacklogSize, StepCount, Waiting};
 use crate::contained::contained;
 use crate::decide::controllers::{needs_registration, own_registration};
@@ -385,7 +385,7 @@ impl Controller {
             self.awaiting_raft.insert(token, (reply, again));
             return step.actions.push(Action::UpgradeKraftVersion { token, level, validate_only });
         }
-        if draft.is_empty() && append::confirms_a_change(&request, &decided.response) {
+        if draft.is_empty() && confirms_a_change(&request, &decided.response) {
             draft.push(NoOpRecord::default());
         }
         self.append_for(step, draft, client.as_ref());
