@@ -161,3 +161,18 @@ fn log_from_memory_can_be_written_twice() {
         assert!(matches!(refusal, Err(StorageError::OtherLogInPlace { .. })), "{refusal:?}");
     }
 }
+
+/// The old segments would return next to the one that has replaced them.
+#[test]
+fn failed_copy_is_not_repeated_after_a_replacement() {
+    let temp = tempfile::tempdir().unwrap();
+    let mut node = with_three_batches(temp.path());
+    let obstacle = delete_segments(temp.path(), 1);
+    assert_unwritten(&mut node);
+    fs::remove_dir(obstacle).unwrap();
+    let batch = |offset| quorate_protocol::batch::encode_data_batch(offset, 1, 1000, &["x"]);
+    node.log.replace_damaged(0, &Vec::from_iter((0..5).map(batch))).unwrap();
+    assert!(node.log.retry_copy().is_none());
+    drop(node);
+    assert_eq!(open(temp.path()).log_end.offset, 5);
+}
