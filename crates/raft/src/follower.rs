@@ -386,10 +386,16 @@ impl AsFollower<'_> {
         named: Option<NodeId>,
         epoch: Epoch,
     ) {
-        if let RoleState::Follower(state) = &self.role
-            && call.to.node == Some(state.leader)
+        let supposed = match &self.role {
+            RoleState::Follower(state) => Some(state.leader),
+            // A voter that may not vote yet sends no pre-vote, whose response would correct it.
+            RoleState::Unattached(_) => self.epoch_leader,
+            _ => None,
+        };
+        if let Some(supposed) = supposed
+            && call.to.node == Some(supposed)
             && epoch == self.epoch
-            && named.is_some_and(|named| named != state.leader)
+            && named.is_some_and(|named| named != supposed)
         {
             self.leave_leader(cx);
         }

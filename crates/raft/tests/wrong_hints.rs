@@ -118,6 +118,20 @@ fn voter_leaves_unproven_leader_if_a_voter_names_another() {
     assert_eq!(one.raft.leader(), Some((NodeId(3), 5)));
 }
 
+/// The same without a pre-vote, which a voter with an empty log never sends.
+#[test]
+fn unattached_voter_leaves_node_that_names_another_leader() {
+    let state = ElectionState { leader: Some(NodeId(2)), ..epoch(5) };
+    let (mut one, actions) = Setup { state: Some(state), ..Setup::default() }.start();
+    assert_eq!(one.raft.role(), Role::Unattached);
+    let fetches = sent(&actions, |it| matches!(it, PeerRequest::Fetch(_)).then_some(()));
+    let (rpc, ..) = fetches.iter().find(|it| it.1 == NodeId(2)).expect("it asks node 2");
+    let error_code = ErrorCode::NotLeaderOrFollower.code();
+    one.respond_to_fetch(*rpc, PartitionData { error_code, ..from(NodeId(3), 5) });
+    assert_eq!(one.begin(3, 5).0, ErrorCode::None);
+    assert_eq!(one.raft.leader(), Some((NodeId(3), 5)));
+}
+
 /// Node 1 had the first records of a leader that has lost them, and the truncation is interrupted by a power cut. The saved mark must
 /// not say that somebody deleted the log.
 #[test]

@@ -64,6 +64,11 @@ fn seeds_with_mistakes_that_once_failed_are_clean() {
 }
 
 #[test]
+fn empty_voter_finds_the_leader_after_a_hostile_request_has_named_another() {
+    assert_passes_with_mistakes(1_956_954);
+}
+
+#[test]
 fn observer_learns_no_directory_from_a_reformatted_leader() {
     assert_passes_with_mistakes(912_867);
 }
