@@ -4,16 +4,20 @@
 //! would set aside the folders of later partitions, lead them empty, and delete records by an earlier retention. So if it needs a
 //! snapshot, its fetch waits until the leader has written one with all that was committed before. If it needs records, only a response
 //! that reaches the high watermark tells it that value.
+//!
+//! A broker whose log has diverged may also have a snapshot of the lost part. It would start from that, wherever its log ends. So
+//! after the truncation it gets a current snapshot too, which replaces its own.
 
 use crate::RequestId;
 use crate::action::{Action, LogLevel};
 use crate::node::Node;
-use quorate_base::{Incident, NodeId, Now, Offset, OffsetAndEpoch, Time};
+use quorate_base::{Incident, NodeId, Now, Offset, OffsetAndEpoch, ReplicaKey, Time};
 use quorate_controller::RequestContext;
 use quorate_protocol::messages::FetchRequest;
 use quorate_protocol::messages::fetch_request::FetchPartition;
 use quorate_protocol::messages::fetch_response::PartitionData;
-use std::collections::BTreeMap;
+use quorate_raft::FetchPosition;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// A snapshot that hangs must not keep a broker down. Kafka's broker gives up its start after a minute.
@@ -22,15 +26,41 @@ const WAIT_MAX: Duration = Duration::from_secs(30);
 const REPEAT_WITHIN: Duration = Duration::from_secs(20);
 /// The time between two such snapshots. Otherwise one client could fill the disk with them.
 const PAUSE: Duration = Duration::from_secs(5);
+/// A voter that waits gets an empty response this often. Otherwise it would start an election.
+const VOTER_WAIT: Duration = Duration::from_millis(200);
+/// The most brokers whose divergence is remembered. A client can name any id.
+const DIVERGED_MAX: usize = 4096;
 
 /// The brokers that are starting, and their fetches that wait.
 #[derive(Debug, Default)]
 pub(crate) struct FirstFetches {
-    held: BTreeMap<RequestId, (RequestContext, FetchRequest)>,
+    held: BTreeMap<RequestId, Held>,
     brokers: BTreeMap<NodeId, Wanted>,
     next_snapshot_at: Option<Time>,
-    /// The fetch that raft handles in this step, if it is a starting broker's.
-    starting: Option<RequestId>,
+    /// The fetches of starting brokers that raft has got in this step.
+    starting: BTreeSet<RequestId>,
+    /// The brokers that this leader has told to truncate, until they have a record of its epoch.
+    diverged: BTreeSet<ReplicaKey>,
+}
+
+#[derive(Debug)]
+struct Held {
+    context: RequestContext,
+    fetch: FetchRequest,
+    /// Raft would send a snapshot or the whole log. Otherwise it waits only because its log has diverged.
+    lacks_log: bool,
+    /// When a voter gets its empty response.
+    respond_at: Option<Time>,
+}
+
+/// Who fetches, and from where.
+#[derive(Clone, Copy)]
+struct Fetcher {
+    key: ReplicaKey,
+    end: OffsetAndEpoch,
+    position: FetchPosition,
+    /// It may have published no metadata yet.
+    is_starting: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -54,7 +84,7 @@ impl FirstFetches {
         records_end: Option<Offset>,
         response: &mut PartitionData,
     ) {
-        let is_starting = self.starting.take_if(|it| *it == token).is_some();
+        let is_starting = self.starting.remove(&token);
         if is_starting && records_end.is_none_or(|it| it < response.high_watermark) {
             response.high_watermark = -1;
         }
@@ -79,7 +109,8 @@ impl FirstFetches {
 
     pub(crate) fn next_timeout(&self) -> Option<(Time, &'static str)> {
         let first = self.first_deadline()?;
-        Some((first.min(self.next_snapshot_at.unwrap_or(first)), "a snapshot for an empty broker"))
+        let others = self.held.values().filter_map(|it| it.respond_at).chain(self.next_snapshot_at);
+        Some((others.fold(first, Time::min), "a snapshot for an empty broker"))
     }
 
     fn first_deadline(&self) -> Option<Time> {
@@ -114,46 +145,89 @@ impl Node {
     /// Keeps a fetch that may have to wait for a snapshot. Returns any other.
     pub(crate) fn hold_first_fetch(
         &mut self,
+        now: Time,
         token: RequestId,
         context: &RequestContext,
         fetch: FetchRequest,
     ) -> Option<FetchRequest> {
-        let (id, Some(at)) = (fetch.fetching_replica(), self.position(&fetch)) else {
-            return Some(fetch);
-        };
-        let end = OffsetAndEpoch { offset: at.fetch_offset, epoch: at.last_fetched_epoch };
-        let needs_snapshot =
-            end.offset == 0 || self.is_starting(id, at) && self.raft.would_send_snapshot(end);
-        if !needs_snapshot {
+        let Some(fetcher) = self.fetcher(&fetch) else { return Some(fetch) };
+        let gets_snapshot = matches!(fetcher.position, FetchPosition::Snapshot(_));
+        let lacks_log = fetcher.end.offset == 0 || fetcher.is_starting && gets_snapshot;
+        let is_voter = self.raft.names_voter(&fetch);
+        if !is_voter {
+            self.note_divergence(fetcher);
+        }
+        if !lacks_log && !self.has_truncated(fetcher) {
             // Another process may have the same id. Its fetches must not make a waiting one begin again.
-            let brokers = &mut self.first_fetches.brokers;
+            let (id, brokers) = (fetcher.key.id, &mut self.first_fetches.brokers);
             if brokers.get(&id).is_some_and(|it| it.snapshot_end.is_none()) {
                 brokers.remove(&id);
             }
             return Some(fetch);
         }
-        if !self.may_have_partitions(&fetch) {
-            return Some(fetch);
+        let respond_at = is_voter.then_some(now + VOTER_WAIT);
+        let held = Held { context: context.clone(), fetch, lacks_log, respond_at };
+        if !self.needs_current_snapshot(&held) {
+            return Some(held.fetch);
         }
-        self.first_fetches.held.insert(token, (context.clone(), fetch));
+        self.first_fetches.held.insert(token, held);
         None
     }
 
-    /// Notes whether the fetch that raft gets next is a starting broker's.
-    pub(crate) fn note_starting_broker(&mut self, token: RequestId, fetch: &FetchRequest) {
-        let id = fetch.fetching_replica();
-        let is_starting = self.position(fetch).is_some_and(|at| self.is_starting(id, at));
-        self.first_fetches.starting =
-            (is_starting && self.may_have_partitions(fetch)).then_some(token);
+    fn note_divergence(&mut self, fetcher: Fetcher) {
+        let diverged = &mut self.first_fetches.diverged;
+        if !fetcher.is_starting || fetcher.end.epoch == self.raft.epoch() {
+            diverged.remove(&fetcher.key);
+        } else if matches!(fetcher.position, FetchPosition::Diverging(_)) {
+            diverged.insert(fetcher.key);
+            if diverged.len() > DIVERGED_MAX {
+                diverged.pop_last();
+            }
+        }
     }
 
-    /// Where a replica fetches, unless raft will refuse that.
-    fn position<'a>(&self, fetch: &'a FetchRequest) -> Option<&'a FetchPartition> {
-        let own_cluster = &self.config.raft.cluster_id;
+    /// Whether a starting broker has removed what diverged. One that runs must get the divergence, which makes it exit.
+    fn has_truncated(&self, fetcher: Fetcher) -> bool {
+        fetcher.is_starting
+            && !matches!(fetcher.position, FetchPosition::Diverging(_))
+            && self.first_fetches.diverged.contains(&fetcher.key)
+    }
+
+    fn needs_current_snapshot(&self, held: &Held) -> bool {
+        let Some(fetcher) = self.fetcher(&held.fetch) else { return false };
+        // The leader may need a voter to become active.
+        let may_wait = held.respond_at.is_none() || self.is_active();
+        held.lacks_log && may_wait && self.may_have_partitions(&held.fetch)
+            || self.has_truncated(fetcher)
+    }
+
+    /// Prepares the fetch that raft gets next, if it is a starting broker's.
+    pub(crate) fn prepare_first_fetch(&mut self, token: RequestId, fetch: &mut FetchRequest) {
+        let Some(fetcher) = self.fetcher(fetch).filter(|it| it.is_starting) else { return };
+        if self.may_have_partitions(fetch) {
+            self.first_fetches.starting.insert(token);
+        }
+        // A broker takes only a snapshot that is later than its log.
+        if self.has_truncated(fetcher) && self.snapshots.last.epoch == self.raft.epoch() {
+            let at = &mut fetch.topics[0].partitions[0];
+            (at.fetch_offset, at.last_fetched_epoch) = (0, 0);
+        }
+    }
+
+    /// `None` if the fetch is anonymous, or if raft will refuse it.
+    fn fetcher(&self, fetch: &FetchRequest) -> Option<Fetcher> {
+        let (id, own_cluster) = (fetch.fetching_replica(), &self.config.raft.cluster_id);
         let is_ours = fetch.cluster_id.as_ref().is_none_or(|it| it.as_str() == own_cluster);
         let at = fetch.topics.first()?.partitions.first()?;
-        let is_valid = at.fetch_offset >= 0 && at.last_fetched_epoch >= 0;
-        (is_ours && is_valid && at.current_leader_epoch == self.raft.epoch()).then_some(at)
+        let is_valid = id.0 >= 0 && at.fetch_offset >= 0 && at.last_fetched_epoch >= 0;
+        let is_for_leader = self.raft.is_leader() && at.current_leader_epoch == self.raft.epoch();
+        (is_ours && is_valid && is_for_leader).then(|| {
+            let directory_id = Some(at.replica_directory_id).filter(|it| !it.is_zero());
+            let key = ReplicaKey { id, directory_id };
+            let end = OffsetAndEpoch { offset: at.fetch_offset, epoch: at.last_fetched_epoch };
+            let position = self.raft.fetch_position(Some(key), end);
+            Fetcher { key, end, position, is_starting: self.is_starting(id, at) }
+        })
     }
 
     /// Whether a broker may have published no metadata yet. Those before Kafka 4.1 do not send their high watermark, which then reads as
@@ -164,42 +238,49 @@ impl Node {
             || at.high_watermark == Offset::MAX && (!self.is_active() || is_fenced())
     }
 
-    /// Whether this node leads, and the fetching replica may be a broker with partitions. A leader that has just started knows that
-    /// only after its replay. It holds no unknown replica before its first commit, which may need that one.
+    /// Whether the fetching replica may be a broker with partitions. That includes Kafka's voter with both roles. A leader that has just
+    /// started knows the partitions only after its replay. It holds no unknown replica before its first commit, which may need that one.
     fn may_have_partitions(&self, fetch: &FetchRequest) -> bool {
-        let id = fetch.fetching_replica();
         let is_replaying = || {
             self.raft.voters().len() == 1
                 || self.high_watermark.is_some_and(|it| it > self.applied.end)
         };
-        self.raft.is_leader()
-            && id.0 >= 0
-            // Kafka's node with both roles keeps a voter's id when it loses the disk with its metadata, but not its directory.
-            && !self.raft.names_voter(fetch)
-            && (self.committed().topics.count_on_broker(id) > 0
-                || !self.is_active() && is_replaying())
+        self.committed().topics.count_on_broker(fetch.fetching_replica()) > 0
+            || !self.is_active() && is_replaying() && !self.raft.names_voter(fetch)
     }
 
     /// Passes the fetches to raft that need not wait any more. True if there was one.
     pub(crate) fn release_first_fetches(&mut self, now: Now, out: &mut Vec<Action>) -> bool {
-        let mut all = std::mem::take(&mut self.first_fetches);
-        if !self.is_active() {
+        let (is_active, written) = (self.is_active(), self.snapshots.last.offset);
+        let all = &mut self.first_fetches;
+        all.starting.clear();
+        if !is_active {
             all.brokers.clear();
         }
-        let written = self.snapshots.last.offset;
+        if !self.raft.is_leader() {
+            all.diverged.clear();
+        }
         all.update(now.time, written, out);
-        let must_wait = |fetch: &FetchRequest, brokers: &mut BTreeMap<NodeId, Wanted>| {
-            let id = fetch.fetching_replica();
-            let snapshot_end = Some(self.applied.end).filter(|it| *it > written);
-            let wanted = Wanted { snapshot_end, until: now.time + WAIT_MAX };
-            self.may_have_partitions(fetch)
-                && (!self.is_active() || brokers.entry(id).or_insert(wanted).snapshot_end.is_some())
+        let snapshot_end = Some(self.applied.end).filter(|it| *it > written);
+        let wanted = Wanted { snapshot_end, until: now.time + WAIT_MAX };
+        let mut held = std::mem::take(&mut all.held);
+        let is_free = |_: &_, it: &mut Held| {
+            if !self.needs_current_snapshot(it) {
+                return true;
+            }
+            let (id, brokers) = (it.fetch.fetching_replica(), &mut self.first_fetches.brokers);
+            is_active && brokers.entry(id).or_insert(wanted).snapshot_end.is_none()
         };
-        let free = all.held.extract_if(.., |_, it| !must_wait(&it.1, &mut all.brokers));
-        let free = Vec::from_iter(free);
-        self.first_fetches = all;
+        let free = Vec::from_iter(held.extract_if(.., is_free));
+        for (token, _) in
+            held.extract_if(.., |_, it| it.respond_at.is_some_and(|it| it <= now.time))
+        {
+            let response = self.raft.empty_fetch_response().into();
+            out.push(Action::Respond { token, response });
+        }
+        self.first_fetches.held = held;
         let has_released = !free.is_empty();
-        for (token, (context, fetch)) in free {
+        for (token, Held { context, fetch, .. }) in free {
             self.pass_to_raft(now, token, context, fetch.into());
         }
         has_released

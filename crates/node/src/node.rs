@@ -1,4 +1,5 @@
 use crate::action::{Action, LogLevel};
+use crate::admission::ControllerFetches;
 use crate::commit::{ReplayProgress, SnapshotSchedule};
 use crate::config::{NodeConfig, Recovered};
 use crate::event::{Event, RequestId};
@@ -42,8 +43,8 @@ pub struct Node {
     pub(crate) first_fetches: FirstFetches,
     /// The logins with which other voters fetched from this node, which may differ from this node's own, and their addresses.
     pub(crate) voter_users: Arc<BTreeMap<NodeId, (OwnLogin, std::net::IpAddr)>>,
-    /// When a user of `quorate.controller.principals` last fetched with each id.
-    pub(crate) controller_fetches: BTreeMap<NodeId, Time>,
+    /// The fetches of the users of `quorate.controller.principals`, by the id in them.
+    pub(crate) controller_fetches: BTreeMap<NodeId, ControllerFetches>,
     /// When this node last warned that it has denied an election.
     pub(crate) warned_of_denial: Option<Time>,
     from_raft: VecDeque<RaftAction>,
@@ -334,7 +335,7 @@ impl Node {
         }
         let request = match request {
             ControllerRequest::Fetch(fetch) => {
-                self.hold_first_fetch(token, &context, fetch).map(Into::into)
+                self.hold_first_fetch(now.time, token, &context, fetch).map(Into::into)
             }
             other => Some(other),
         };
@@ -348,10 +349,10 @@ impl Node {
         now: Now,
         token: RequestId,
         context: RequestContext,
-        request: ControllerRequest,
+        mut request: ControllerRequest,
     ) {
-        if let ControllerRequest::Fetch(fetch) = &request {
-            self.note_starting_broker(token, fetch);
+        if let ControllerRequest::Fetch(fetch) = &mut request {
+            self.prepare_first_fetch(token, fetch);
         }
         let Ok(mut request) = PeerRequest::try_from(AnyRequest::from(request)) else {
             unreachable!("raft handles exactly the APIs of its request type");

@@ -118,3 +118,25 @@ fn starting_broker_with_a_log_of_an_earlier_epoch_gets_a_current_snapshot() {
     let token = driver.send(18, fetch(BROKER, before.applied, now.epoch, before.epoch, -1));
     assert!(offered(&driver.responses[&token]) >= end);
 }
+
+/// It may have a snapshot of the lost part, and partitions that this log does not know.
+#[test]
+fn starting_broker_gets_a_current_snapshot_after_its_truncation() {
+    for (broker, known, is_starting) in
+        [(BROKER, -1, true), (12, -1, true), (12, Offset::MAX, true), (BROKER, 1, false)]
+    {
+        let driver = with_topic();
+        let kept = driver.node.status();
+        let mut driver = driver.crash_and_restart();
+        let now = driver.node.status();
+        let mut from =
+            |offset| offered(&driver.ask(18, fetch(broker, offset, now.epoch, kept.epoch, known)));
+        assert_eq!(from(kept.applied), -1, "a log that only lags needs none");
+        assert_eq!([from(9999), from(9999)], [-1, -1], "the first response may get lost");
+        let expected = if is_starting { now.applied } else { -1 };
+        assert_eq!([from(kept.applied), from(kept.applied)], [expected; 2]);
+        assert_eq!(from(9999), -1);
+        let request = fetch(broker, now.applied - 1, now.epoch, now.epoch, known);
+        assert_eq!(offered(&driver.ask(18, FetchRequest { max_wait_ms: 0, ..request })), -1);
+    }
+}

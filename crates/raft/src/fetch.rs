@@ -262,13 +262,8 @@ impl AsLeader<'_> {
         if let Some(error) = self.leader_only(requested.replica, requested.epoch) {
             return Decision::Refuse(error);
         }
-        // A voter has compared the logs before it gives its name. A broker relies on this response alone.
-        let (offset, epoch) = (requested.offset, requested.last_epoch);
-        let position = match requested.replica.is_some_and(|it| self.voters().contains(it)) {
-            true => self.log.validate_offset_and_epoch(offset, epoch),
-            false => self.observers_position(OffsetAndEpoch { offset, epoch }),
-        };
-        match position {
+        let end = OffsetAndEpoch { offset: requested.offset, epoch: requested.last_epoch };
+        match self.fetch_position(requested.replica, end) {
             FetchPosition::Snapshot(id) => Decision::Snapshot(id),
             FetchPosition::Diverging(at) => Decision::Diverging(at),
             FetchPosition::Valid if requested.offset < self.end_for_fetches() => Decision::Records,
@@ -347,16 +342,8 @@ impl AsLeader<'_> {
                 port: i32::from(port),
                 ..Default::default()
             });
-        let response = FetchResponse {
-            responses: vec![FetchableTopicResponse {
-                topic: TOPIC.into(),
-                topic_id: Uuid::METADATA_TOPIC,
-                partitions: vec![partition],
-                ..Default::default()
-            }],
-            node_endpoints: node_endpoints.into_iter().collect(),
-            ..Default::default()
-        };
+        let node_endpoints = node_endpoints.into_iter().collect();
+        let response = FetchResponse { node_endpoints, ..response_with(partition) };
         match read {
             Some(read) => cx.push(Action::RespondFetch { token, response, read }),
             None => respond(cx, token, AnyResponse::Fetch(response)),
@@ -415,17 +402,31 @@ impl AsLeader<'_> {
 }
 
 impl Raft {
-    /// Whether an observer whose log has this end would get a snapshot instead of records.
-    pub fn would_send_snapshot(&self, end: OffsetAndEpoch) -> bool {
-        matches!(self.observers_position(end), FetchPosition::Snapshot(_))
-    }
-
-    fn observers_position(&self, end: OffsetAndEpoch) -> FetchPosition {
+    /// What a leader with this log sends to a replica whose log has that end. `None` is an anonymous one.
+    pub fn fetch_position(
+        &self,
+        replica: Option<ReplicaKey>,
+        end: OffsetAndEpoch,
+    ) -> FetchPosition {
+        // A voter has compared the logs before it gives its name. A broker relies on this response alone.
+        let has_compared = replica.is_some_and(|it| self.voters().contains(it));
         // A former voter that could compare would follow a recovery, which may have been a mistake.
-        match self.was_recovered_since(end.epoch) {
+        match has_compared || self.was_recovered_since(end.epoch) {
             true => self.log.validate_offset_and_epoch(end.offset, end.epoch),
             false => self.log.validate_for_comparison(end.offset, end.epoch),
         }
+    }
+
+    /// This leader's response without records and without a high watermark. It tells a replica only that the leader is alive.
+    pub fn empty_fetch_response(&self) -> FetchResponse {
+        let (leader_id, leader_epoch) = (self.config.node_id.0, self.epoch);
+        response_with(PartitionData {
+            high_watermark: -1,
+            log_start_offset: self.log.start(),
+            current_leader: LeaderIdAndEpoch { leader_id, leader_epoch, ..Default::default() },
+            records: Some(bytes::Bytes::new()),
+            ..Default::default()
+        })
     }
 
     /// Whether this fetch names a voter: by its id, and by its directory if it has one. This proves nothing about the sender.
@@ -444,6 +445,16 @@ impl Raft {
         let is_voter = self.is_leader() && self.voters().get(id).is_some();
         (is_voter && self.passes.allows(id, pass)).then_some(id)
     }
+}
+
+fn response_with(partition: PartitionData) -> FetchResponse {
+    let topic = FetchableTopicResponse {
+        topic: TOPIC.into(),
+        topic_id: Uuid::METADATA_TOPIC,
+        partitions: vec![partition],
+        ..Default::default()
+    };
+    FetchResponse { responses: vec![topic], ..Default::default() }
 }
 
 fn only_partition(request: &FetchRequest) -> Option<&FetchPartition> {

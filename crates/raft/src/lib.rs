@@ -71,6 +71,7 @@ pub use action::{Action, LogBatch, LogRead, PeerAddress, SnapshotRead};
 pub use config::{BatchId, Config, ElectionState, LogSummary, RecoveredState};
 pub use event::{Event, PeerRequest, PeerResponse, RequestId, RpcFailure, RpcId};
 pub use leader::ObserverProgress;
+pub use log_view::FetchPosition;
 pub use missing_vote::MissingVote;
 #[cfg(feature = "mutants")]
 pub use mutant::Mutant;

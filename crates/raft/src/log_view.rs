@@ -30,7 +30,7 @@ pub(crate) struct LogView {
 
 /// The result of checking a fetch position against the leader's log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum FetchPosition {
+pub enum FetchPosition {
     /// The position is in the log.
     Valid,
     /// The logs differ. This is where the leader's log ends for the fetcher's last epoch, or for the next smaller one.

@@ -4,7 +4,7 @@ use super::{Pair, quotas, two_voters};
 use quorate_base::{Incident, NodeId, Offset, ReplicaKey, Uuid};
 use quorate_controller::{AuthorizerConfig, Principal, RequestContext};
 use quorate_node::{Action, Event, LogLevel, Recovered};
-use quorate_protocol::messages::VoteRequest;
+use quorate_protocol::messages::{FetchRequest, VoteRequest};
 use quorate_protocol::{AnyResponse, ControllerRequest};
 use quorate_raft::{Endpoint, Voter, VoterSet};
 use quorate_testkit::driver::{config, create_topic, fetch, heartbeat, registration};
@@ -76,9 +76,9 @@ fn old_broker_counts_as_starting_until_the_leader_is_active() {
     assert!(is_held(&mut pair));
 }
 
-/// Kafka's node with both roles has lost the disk with its metadata.
+/// Kafka's node with both roles has lost its metadata, with or without its directory id.
 #[test]
-fn broker_with_a_voters_id_and_another_directory_gets_a_current_snapshot() {
+fn broker_with_a_voters_id_gets_a_current_snapshot() {
     let (config, old_disk) = (two_voters(), Uuid::from_u128(333));
     let voter = |(id, directory_id): (i32, _)| Voter {
         key: ReplicaKey { id: NodeId(id), directory_id },
@@ -86,17 +86,40 @@ fn broker_with_a_voters_id_and_another_directory_gets_a_current_snapshot() {
         kraft_version_range: (0, 1),
     };
     let voters = [(1, Some(config.raft.directory_id)), (2, None), (3, Some(old_disk))].map(voter);
-    let mut recovered = Recovered::nothing();
-    recovered.raft.voters = vec![(None, VoterSet::new(voters))];
-    let mut pair = Pair::start_on(recovered, config);
-    pair.win();
-    pair.commit();
-    pair.add_broker_with_a_partition(3);
-    for (directory, waits) in [(old_disk, false), (Uuid::from_u128(444), true)] {
-        let mut request = fetch(3, 0, pair.node.status().epoch, 0, -1);
+    for (directory, is_voter) in [(old_disk, true), (Uuid::from_u128(444), false)] {
+        let mut recovered = Recovered::nothing();
+        recovered.raft.voters = vec![(None, VoterSet::new(voters.clone()))];
+        let mut pair = Pair::start_on(recovered, config.clone());
+        pair.win();
+        pair.commit();
+        pair.add_broker_with_a_partition(3);
+        let id = pair.node.raft().log_end();
+        let mut request = fetch(3, 0, id.epoch, 0, -1);
         request.topics[0].partitions[0].replica_directory_id = directory;
-        pair.ask(18, request.into());
-        assert_eq!(pair.writes_snapshot(), waits);
+        let token = pair.ask(18, request.clone().into());
+        assert!(pair.writes_snapshot());
+        pair.pass(Duration::from_millis(200));
+        pair.step(Event::Timeout);
+        let empty = pair.node.raft().empty_fetch_response().into();
+        assert_eq!(pair.response(token), is_voter.then_some(&empty), "a voter must not time out");
+        let token = pair.ask(18, request.into());
+        pair.step(Event::SnapshotWritten { id, size_bytes: 1 });
+        let Some(AnyResponse::Fetch(response)) = pair.response(token) else { panic!("it waits") };
+        assert_eq!(response.responses[0].partitions[0].snapshot_id.end_offset, id.offset);
+    }
+}
+
+#[test]
+fn no_broker_gets_an_early_high_watermark_after_a_failed_snapshot() {
+    let mut pair = Pair::active(two_voters());
+    pair.add_broker_with_a_partition(11);
+    let id = pair.node.raft().log_end();
+    let request = FetchRequest { max_bytes: 1, ..fetch(11, 0, id.epoch, 0, -1) };
+    let tokens = [(); 3].map(|()| pair.ask(18, request.clone().into()));
+    pair.step(Event::SnapshotFailed { id, why: "full".to_owned() });
+    for token in tokens {
+        let Some(AnyResponse::Fetch(response)) = pair.response(token) else { panic!("it waits") };
+        assert_eq!(response.responses[0].partitions[0].high_watermark, -1);
     }
 }
 
