@@ -408,12 +408,19 @@ impl Raft {
         replica: Option<ReplicaKey>,
         end: OffsetAndEpoch,
     ) -> FetchPosition {
-        // A voter has compared the logs before it gives its name. A broker relies on this response alone.
-        let has_compared = replica.is_some_and(|it| self.voters().contains(it));
+        let as_kafka = self.log.validate_offset_and_epoch(end.offset, end.epoch);
         // A former voter that could compare would follow a recovery, which may have been a mistake.
-        match has_compared || self.was_recovered_since(end.epoch) {
-            true => self.log.validate_offset_and_epoch(end.offset, end.epoch),
-            false => self.log.validate_for_comparison(end.offset, end.epoch),
+        if self.was_recovered_since(end.epoch) {
+            return as_kafka;
+        }
+        let is_voter = replica.is_some_and(|it| self.voters().contains(it));
+        match self.log.validate_for_comparison(end.offset, end.epoch) {
+            // Kafka's voter compares no logs by itself, and may be a broker too.
+            FetchPosition::Diverging(at) if (1..end.offset).contains(&at.offset) => {
+                FetchPosition::Diverging(at)
+            }
+            _ if is_voter => as_kafka,
+            position => position,
         }
     }
 

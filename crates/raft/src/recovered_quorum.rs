@@ -98,7 +98,7 @@ impl Raft {
     }
 
     /// Whether this quorum was recovered after that epoch.
-    pub(crate) fn was_recovered_since(&self, epoch: Epoch) -> bool {
+    pub fn was_recovered_since(&self, epoch: Epoch) -> bool {
         self.last_recovery() > epoch && self.epoch.saturating_sub(epoch) >= RECOVERY_EPOCH_GAP
     }
 }

@@ -124,7 +124,8 @@ fn comparison_gets_no_snapshot_from_a_whole_log() {
 fn comparison_gets_the_divergence_after_the_retention() {
     let mut leader = leading(0, &[(1, 0), (4, 6)], 9, &[(8, 4)]);
     leader.step(Event::LogStartMoved { start: 8 });
-    for replica in [-1, 11] {
+    // Node 2 is a voter.
+    for replica in [-1, 2, 11] {
         assert_eq!(answer_to(&mut leader, replica, 7, 1), Answer::Parts(6, 1));
         assert_eq!(answer_to(&mut leader, replica, 5, 1), Answer::Snapshot(8, 4));
     }
