@@ -61,6 +61,9 @@ struct Fetcher {
     position: FetchPosition,
     /// It may have published no metadata yet.
     is_starting: bool,
+    /// It may get a snapshot although the log has its records. A running broker that loads one keeps leading the replicas that were
+    /// moved away. So one before Kafka 4.1, which may only be fenced, gets it only after a recovery.
+    may_skip_log: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -176,7 +179,7 @@ impl Node {
 
     fn note_divergence(&mut self, fetcher: Fetcher) {
         let diverged = &mut self.first_fetches.diverged;
-        if !fetcher.is_starting || fetcher.end.epoch == self.raft.epoch() {
+        if !fetcher.may_skip_log || fetcher.end.epoch == self.raft.epoch() {
             diverged.remove(&fetcher.key);
         } else if matches!(fetcher.position, FetchPosition::Diverging(_)) {
             diverged.insert(fetcher.key);
@@ -188,7 +191,7 @@ impl Node {
 
     /// Whether a starting broker has removed what diverged. One that runs must get the divergence, which makes it exit.
     fn has_truncated(&self, fetcher: Fetcher) -> bool {
-        fetcher.is_starting
+        fetcher.may_skip_log
             && !matches!(fetcher.position, FetchPosition::Diverging(_))
             && self.first_fetches.diverged.contains(&fetcher.key)
     }
@@ -226,7 +229,10 @@ impl Node {
             let key = ReplicaKey { id, directory_id };
             let end = OffsetAndEpoch { offset: at.fetch_offset, epoch: at.last_fetched_epoch };
             let position = self.raft.fetch_position(Some(key), end);
-            Fetcher { key, end, position, is_starting: self.is_starting(id, at) }
+            let is_starting = self.is_starting(id, at);
+            let may_skip_log =
+                at.high_watermark < 0 || is_starting && self.raft.was_recovered_since(end.epoch);
+            Fetcher { key, end, position, is_starting, may_skip_log }
         })
     }
 

@@ -119,11 +119,11 @@ fn starting_broker_with_a_log_of_an_earlier_epoch_gets_a_current_snapshot() {
     assert!(offered(&driver.responses[&token]) >= end);
 }
 
-/// It may have a snapshot of the lost part, and partitions that this log does not know.
+/// It may have a snapshot of the lost part, and partitions that this log does not know. A fenced broker of Kafka 3.9 may be running.
 #[test]
 fn starting_broker_gets_a_current_snapshot_after_its_truncation() {
     for (broker, known, is_starting) in
-        [(BROKER, -1, true), (12, -1, true), (12, Offset::MAX, true), (BROKER, 1, false)]
+        [(BROKER, -1, true), (12, -1, true), (12, Offset::MAX, false), (BROKER, 1, false)]
     {
         let driver = with_topic();
         let kept = driver.node.status();
@@ -139,4 +139,19 @@ fn starting_broker_gets_a_current_snapshot_after_its_truncation() {
         let request = fetch(broker, now.applied - 1, now.epoch, now.epoch, known);
         assert_eq!(offered(&driver.ask(18, FetchRequest { max_wait_ms: 0, ..request })), -1);
     }
+}
+
+/// The broker's log ends before the kept one, so raft alone would send records first.
+#[test]
+fn broker_of_kafka_3_9_gets_that_snapshot_after_a_recovery() {
+    let mut driver = with_topic();
+    let kept = driver.node.status();
+    driver.election_state.as_mut().expect("it has voted").epoch = 20_000;
+    // Without a saved mark, the second start takes the log's last epoch for that of a recovery.
+    let mut driver = driver.crash_and_restart().crash_and_restart();
+    let now = driver.node.status();
+    let mut from =
+        |offset, epoch| offered(&driver.ask(17, fetch(12, offset, now.epoch, epoch, Offset::MAX)));
+    assert_eq!(from(kept.applied, kept.epoch + 1), -1);
+    assert_eq!(from(1, kept.epoch), now.applied);
 }
