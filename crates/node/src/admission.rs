@@ -6,28 +6,15 @@
 
 use crate::action::LogLevel;
 use crate::node::Node;
-use quorate_base::{NodeId, Offset, Time};
+use quorate_base::{NodeId, Time};
 use quorate_controller::{Action as ControllerAction, RequestContext, is_from_controller};
 use quorate_metadata::Listener;
-use quorate_protocol::messages::{AddRaftVoterRequest, AddRaftVoterResponse, FetchRequest};
+use quorate_protocol::messages::{AddRaftVoterRequest, AddRaftVoterResponse};
 use quorate_protocol::{AnyResponse, ControllerRequest, ErrorCode};
-use std::net::IpAddr;
 use std::time::Duration;
 
 /// The time between two warnings about denied elections. Anyone who reaches the port can cause them.
 const WARN_AGAIN: Duration = Duration::from_secs(60);
-/// A controller that has caught up replaces its former registration within this time.
-const TIME_TO_REGISTER: Duration = Duration::from_secs(1);
-
-/// The fetches of one process of a controller.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct ControllerFetches {
-    from: IpAddr,
-    last: Time,
-    /// What the leader had applied at the first one, and when one has reached that.
-    goal: Offset,
-    caught_up: Option<Time>,
-}
 
 impl Node {
     /// Without a leader, this node cannot learn of a new ACL. And the caller gets no reason: Kafka's controller would exit if it did.
@@ -67,7 +54,7 @@ impl Node {
         self.note_voter_user(context, request);
         match (request, is_from_controller(&self.config.controller, context)) {
             (ControllerRequest::Fetch(fetch), Some(true)) => {
-                self.note_controllers_fetch(now, context, fetch);
+                self.controller_fetches.insert(fetch.fetching_replica(), now);
                 None
             }
             (ControllerRequest::AddRaftVoter(request), Some(false)) => {
@@ -83,27 +70,6 @@ impl Node {
         }
     }
 
-    fn note_controllers_fetch(
-        &mut self,
-        now: Time,
-        context: &RequestContext,
-        fetch: &FetchRequest,
-    ) {
-        let Some(at) = fetch.topics.first().and_then(|it| it.partitions.first()) else { return };
-        let (id, from) = (fetch.fetching_replica(), context.client_address);
-        // A process that has just started knows no high watermark.
-        let same =
-            self.running_controller(now, id).filter(|it| it.from == from && at.high_watermark >= 0);
-        let (goal, caught_up) = same.map_or((self.applied.end, None), |it| (it.goal, it.caught_up));
-        let caught_up = caught_up.or((at.fetch_offset >= goal).then_some(now));
-        self.controller_fetches.insert(id, ControllerFetches { from, last: now, goal, caught_up });
-    }
-
-    fn running_controller(&self, now: Time, id: NodeId) -> Option<&ControllerFetches> {
-        let lately = self.config.raft.fetch_timeout * 2;
-        self.controller_fetches.get(&id).filter(|it| now < it.last + lately)
-    }
-
     fn check_new_voter(&self, now: Time, request: &AddRaftVoterRequest) -> Result<(), String> {
         let id = NodeId(request.voter_id);
         if !self.raft.is_leader() || self.raft.voters().get(id).is_some() {
@@ -111,8 +77,8 @@ impl Node {
             return Ok(());
         }
         // A removed controller stays registered, and anybody may have its address now.
-        let caught_up = self.running_controller(now, id).and_then(|it| it.caught_up);
-        let runs = caught_up.is_some_and(|at| now >= at + TIME_TO_REGISTER);
+        let lately = self.config.raft.fetch_timeout * 2;
+        let runs = self.controller_fetches.get(&id).is_some_and(|at| now < *at + lately);
         let Some(registered) = self.committed().cluster.controller(id).filter(|_| runs) else {
             return Err(format!(
                 "no controller {id} fetches from the leader and has registered; nothing was changed. Start it with a user of \

@@ -1,5 +1,4 @@
 use crate::action::{Action, LogLevel};
-use crate::admission::ControllerFetches;
 use crate::commit::{ReplayProgress, SnapshotSchedule};
 use crate::config::{NodeConfig, Recovered};
 use crate::event::{Event, RequestId};
@@ -43,8 +42,8 @@ pub struct Node {
     pub(crate) first_fetches: FirstFetches,
     /// The logins with which other voters fetched from this node, which may differ from this node's own, and their addresses.
     pub(crate) voter_users: Arc<BTreeMap<NodeId, (OwnLogin, std::net::IpAddr)>>,
-    /// The fetches of the users of `quorate.controller.principals`, by the id in them.
-    pub(crate) controller_fetches: BTreeMap<NodeId, ControllerFetches>,
+    /// When a user of `quorate.controller.principals` last fetched with each id.
+    pub(crate) controller_fetches: BTreeMap<NodeId, Time>,
     /// When this node last warned that it has denied an election.
     pub(crate) warned_of_denial: Option<Time>,
     from_raft: VecDeque<RaftAction>,

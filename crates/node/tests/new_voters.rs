@@ -50,8 +50,7 @@ fn refusal(driver: &mut Driver, user: &str, hosts: &[&str], is_forwarded: bool) 
 
 fn fetch_as(driver: &mut Driver, user: &str) {
     driver.principal = Principal::user(user);
-    let end = driver.node.status().applied;
-    driver.send(17, fetch(NEW, end, 1, 1, end));
+    driver.send(17, fetch(NEW, 0, 1, 0, 0));
 }
 
 #[test]
@@ -79,19 +78,10 @@ fn leader_calls_a_new_voter_only_where_that_controller_has_registered() {
     assert_eq!(driver.ask(0, registration).error_codes(), [0]);
     is_refused(driver, &["c4"], "no controller 4 fetches");
     fetch_as(driver, "controller");
-    // The registration may be from its earlier life.
-    is_refused(driver, &["c4"], "no controller 4 fetches");
-    driver.pass(Duration::from_secs(1));
     assert_eq!(refusal(driver, "controller", &["C4"], true), None);
     for hosts in [&["thief"][..], &["c4", "thief"]] {
         is_refused(driver, hosts, "has registered the addresses [c4:9093]");
     }
-
-    driver.principal = Principal::user("controller");
-    driver.send(18, fetch(NEW, 1, 1, 1, -1));
-    driver.pass(Duration::from_secs(2));
-    is_refused(driver, &["c4"], "no controller 4 fetches");
-    fetch_as(driver, "controller");
 
     // It stays registered, but anybody may have its address now.
     driver.pass(Duration::from_secs(5));
