@@ -29,7 +29,7 @@ const PAUSE: Duration = Duration::from_secs(5);
 /// A voter that waits gets an empty response this often. Otherwise it would start an election.
 const VOTER_WAIT: Duration = Duration::from_millis(200);
 /// The most brokers whose divergence is remembered. A client can name any id.
-const DIVERGED_MAX: usize = 4096;
+const DIVERGED_MAX: usize = 1024;
 
 /// The brokers that are starting, and their fetches that wait.
 #[derive(Debug, Default)]
@@ -72,6 +72,8 @@ struct Wanted {
     snapshot_end: Option<Offset>,
     /// When that state ends.
     until: Time,
+    /// See [`Held::lacks_log`].
+    lacks_log: bool,
 }
 
 impl FirstFetches {
@@ -129,8 +131,14 @@ impl FirstFetches {
             if end > written && now < wanted.until {
                 continue;
             }
-            *wanted = Wanted { snapshot_end: None, until: now + REPEAT_WITHIN };
-            if end > written {
+            *wanted = Wanted { snapshot_end: None, until: now + REPEAT_WITHIN, ..*wanted };
+            if end > written && !wanted.lacks_log {
+                let message = format!(
+                    "broker {id} has truncated its metadata log, and no current snapshot could be written for it. If the quorum was \
+                     recovered or runs on old copies, stop that broker and move its __cluster_metadata-0 away"
+                );
+                out.push(Action::Log { level: LogLevel::Warn, message });
+            } else if end > written {
                 let message = format!(
                     "broker {id} needs a snapshot, and no current one could be written for it. It may set aside the folders \
                      of recent partitions as *-stray. If its log directories have such folders, stop it and run `quorate check-broker`"
@@ -157,9 +165,7 @@ impl Node {
         let gets_snapshot = matches!(fetcher.position, FetchPosition::Snapshot(_));
         let lacks_log = fetcher.end.offset == 0 || fetcher.is_starting && gets_snapshot;
         let is_voter = self.raft.names_voter(&fetch);
-        if !is_voter {
-            self.note_divergence(fetcher);
-        }
+        self.note_divergence(fetcher);
         if !lacks_log && !self.has_truncated(fetcher) {
             // Another process may have the same id. Its fetches must not make a waiting one begin again.
             let (id, brokers) = (fetcher.key.id, &mut self.first_fetches.brokers);
@@ -178,14 +184,13 @@ impl Node {
     }
 
     fn note_divergence(&mut self, fetcher: Fetcher) {
-        let diverged = &mut self.first_fetches.diverged;
+        let FirstFetches { diverged, brokers, .. } = &mut self.first_fetches;
         if !fetcher.may_skip_log || fetcher.end.epoch == self.raft.epoch() {
             diverged.remove(&fetcher.key);
-        } else if matches!(fetcher.position, FetchPosition::Diverging(_)) {
+        } else if matches!(fetcher.position, FetchPosition::Diverging(_))
+            && diverged.len().max(brokers.len()) < DIVERGED_MAX
+        {
             diverged.insert(fetcher.key);
-            if diverged.len() > DIVERGED_MAX {
-                diverged.pop_last();
-            }
         }
     }
 
@@ -230,8 +235,9 @@ impl Node {
             let end = OffsetAndEpoch { offset: at.fetch_offset, epoch: at.last_fetched_epoch };
             let position = self.raft.fetch_position(Some(key), end);
             let is_starting = self.is_starting(id, at);
-            let may_skip_log =
-                at.high_watermark < 0 || is_starting && self.raft.was_recovered_since(end.epoch);
+            let may_skip_log = !self.raft.names_voter(fetch)
+                && (at.high_watermark < 0
+                    || is_starting && self.raft.was_recovered_since(end.epoch));
             Fetcher { key, end, position, is_starting, may_skip_log }
         })
     }
@@ -268,13 +274,14 @@ impl Node {
         }
         all.update(now.time, written, out);
         let snapshot_end = Some(self.applied.end).filter(|it| *it > written);
-        let wanted = Wanted { snapshot_end, until: now.time + WAIT_MAX };
         let mut held = std::mem::take(&mut all.held);
         let is_free = |_: &_, it: &mut Held| {
             if !self.needs_current_snapshot(it) {
                 return true;
             }
             let (id, brokers) = (it.fetch.fetching_replica(), &mut self.first_fetches.brokers);
+            let wanted =
+                Wanted { snapshot_end, until: now.time + WAIT_MAX, lacks_log: it.lacks_log };
             is_active && brokers.entry(id).or_insert(wanted).snapshot_end.is_none()
         };
         let free = Vec::from_iter(held.extract_if(.., is_free));

@@ -155,3 +155,14 @@ fn broker_of_kafka_3_9_gets_that_snapshot_after_a_recovery() {
     assert_eq!(from(kept.applied, kept.epoch + 1), -1);
     assert_eq!(from(1, kept.epoch), now.applied);
 }
+
+#[test]
+fn leader_remembers_a_limited_number_of_divergences() {
+    let driver = with_topic();
+    let kept = driver.node.status();
+    let mut driver = driver.crash_and_restart();
+    let epoch = driver.node.status().epoch;
+    let mut from = |id, offset| offered(&driver.ask(18, fetch(id, offset, epoch, kept.epoch, -1)));
+    (100..2000).for_each(|id| assert_eq!(from(id, 9999), -1));
+    assert_eq!([from(1999, kept.applied) > 0, from(100, kept.applied) > 0], [false, true]);
+}

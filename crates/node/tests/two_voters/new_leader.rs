@@ -197,3 +197,21 @@ fn voter_without_a_leader_names_the_user_whose_election_it_denies() {
     };
     assert_eq!([warnings(), warnings()], [1, 0]);
 }
+
+#[test]
+fn failed_snapshot_after_a_truncation_is_no_incident() {
+    let mut pair = Pair::active(two_voters());
+    let old = pair.node.raft().log_end();
+    pair.lead_again();
+    pair.commit();
+    let id = pair.node.raft().log_end();
+    for offset in [9999, old.offset] {
+        pair.ask(18, fetch(11, offset, id.epoch, old.epoch, -1).into());
+    }
+    pair.step(Event::SnapshotFailed { id, why: "full".to_owned() });
+    let level = |it: &Action| match it {
+        Action::Log { level, message } if message.contains("broker 11") => Some(*level),
+        _ => None,
+    };
+    assert_eq!(Vec::from_iter(pair.actions.iter().filter_map(level)), [LogLevel::Warn]);
+}
