@@ -286,8 +286,11 @@ fn fetch_log(address: &str, _file: &str) {
 
 #[test]
 fn overwritten_byte_in_the_snapshot_is_repaired_when_it_is_read() {
-    let settings =
-        ["metadata.log.max.record.bytes.between.snapshots=1", "metadata.max.retention.bytes=1"];
+    let settings = [
+        "metadata.log.max.record.bytes.between.snapshots=1",
+        "metadata.max.retention.bytes=1",
+        "quorate.metadata.min.retention.ms=0",
+    ];
     overwrite_and_read(
         "checkpoint",
         &settings,

@@ -22,6 +22,7 @@ fn with_old_copy() -> (Node, Server, PathBuf) {
         "internal.metadata.log.segment.bytes=1",
         "metadata.log.max.record.bytes.between.snapshots=1",
         "metadata.max.retention.bytes=1",
+        "quorate.metadata.min.retention.ms=0",
     ];
     let server = node.start_with(&settings.map(str::to_owned));
     let mut admin = Admin::connect(&server.await_active()).expect("it leads");

@@ -58,7 +58,7 @@ ls -R "$1" >&2
 /// The log starts after 0. Its snapshot is deleted, and the disk has no room for it. The next appends fill it.
 const SNAPSHOT_DELETED: &str = r#"
 log=$1/log/__cluster_metadata-0
-printf 'metadata.log.segment.ms=1000\nmetadata.max.retention.bytes=1\n' >> "$1"/config
+printf 'metadata.log.segment.ms=1000\nmetadata.max.retention.bytes=1\nquorate.metadata.min.retention.ms=0\n' >> "$1"/config
 "$0" server "$1"/config &
 while [ ! -e "$log"/leader-epoch-checkpoint ] || [ -e "$log"/00000000000000000000.log ]; do kill -0 $!; sleep 0.1; done
 kill $!; wait $! || true

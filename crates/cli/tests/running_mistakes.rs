@@ -69,6 +69,7 @@ impl Growth {
             "internal.metadata.log.segment.bytes=1",
             "metadata.log.max.record.bytes.between.snapshots=1",
             "metadata.max.retention.bytes=1",
+            "quorate.metadata.min.retention.ms=0",
         ];
         let count = match self {
             Growth::OneSegment => 0,

@@ -370,6 +370,7 @@ fn a_backup_keeps_what_a_restore_may_want_and_no_more() -> TestResult<()> {
         .property(SESSION_TIMEOUT.0, SESSION_TIMEOUT.1)
         .property(HEARTBEATS.0, HEARTBEATS.1)
         .property("metadata.max.retention.bytes", "1")
+        .property("quorate.metadata.min.retention.ms", "0")
         .voter(Controller::Quorate)
         .start()?;
     let (leader, _) = quorum.await_leader()?;

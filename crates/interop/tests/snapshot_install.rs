@@ -102,7 +102,8 @@ fn start(builder: QuorumBuilder, voters: [Controller; 3]) -> TestResult<Quorum> 
         // The batch that moves all partitions of a lost broker must fit too. A long session timeout prevents such a
         // batch.
         .property("broker.session.timeout.ms", "600000")
-        .property("metadata.max.retention.bytes", "30000");
+        .property("metadata.max.retention.bytes", "30000")
+        .property("quorate.metadata.min.retention.ms", "0");
     for voter in voters {
         builder = builder.voter(voter);
     }

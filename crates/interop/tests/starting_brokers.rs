@@ -96,6 +96,7 @@ fn running_broker_keeps_its_records_after_an_old_copy_has_deleted_its_log() -> T
     let voter = it.0.controller(VOTER);
     voter.set_property(INTERVAL, "200")?;
     voter.set_property("metadata.max.retention.bytes", "1")?;
+    voter.set_property("quorate.metadata.min.retention.ms", "0")?;
     voter.start()?;
     wait_for("the log begins after the broker's", DEADLINE, || {
         let log = fs::read_to_string(voter.log()).map_err(|it| Failure(it.to_string()))?;

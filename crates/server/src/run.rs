@@ -426,10 +426,10 @@ impl Server {
             retention: Retention {
                 max_bytes: config.log.retention_bytes,
                 max_ms: config.log.retention_age.map(millis),
-                min_ms: config
-                    .zk_migration
-                    .as_ref()
-                    .map(|_| millis(quorate_zk_migration::LOG_KEPT)),
+                min_ms: Some(config.log.retention_min)
+                    .filter(|it| !it.is_zero())
+                    .max(config.zk_migration.as_ref().map(|_| quorate_zk_migration::LOG_KEPT))
+                    .map(millis),
                 free_bytes: None,
             },
             wall_ms,

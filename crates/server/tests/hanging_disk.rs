@@ -336,8 +336,21 @@ fn quorum_commits_while_all_reads_hang() {
 }
 
 /// For one voter. Followers would fetch these snapshots, and so keep them from being deleted.
-const MANY_SNAPSHOTS: &str =
-    "metadata.log.max.record.bytes.between.snapshots=1\nmetadata.max.retention.bytes=1";
+const MANY_SNAPSHOTS: &str = "metadata.log.max.record.bytes.between.snapshots=1\nmetadata.max.retention.bytes=1\n\
+     quorate.metadata.min.retention.ms=0";
+
+/// A broker or a backup that is one record behind must not need the snapshot.
+#[test]
+fn retention_keeps_the_last_minute_by_default() {
+    let home = tempfile::tempdir().expect("a directory");
+    let (settings, _) = MANY_SNAPSHOTS.rsplit_once('\n').expect("the last line ends that rule");
+    let voters = start_with(home.path(), 1, Duration::ZERO, settings);
+    wait_for("there is a leader", || voters[0].leader());
+    let dir = home.path().join("0/__cluster_metadata-0");
+    let count =
+        || FileDisk.list(&dir).unwrap().iter().filter(|it| it.ends_with(".checkpoint")).count();
+    wait_until("several snapshots are kept", count, |it| *it >= 6);
+}
 
 #[test]
 fn quorum_commits_while_deletions_of_snapshots_hang() {

@@ -60,6 +60,7 @@ const LOG: &[Setting] = &[
     long("metadata.log.max.snapshot.interval.ms").default("3600000").at_least(0).doc("Longest time between snapshots while there are new records. 0: only by bytes."),
     long("metadata.max.retention.bytes").default("104857600").doc("If log and snapshots are larger than this in total, the oldest ones that a newer snapshot replaces are deleted. Negative: no limit."),
     long("metadata.max.retention.ms").default("604800000").doc("Segments and snapshots that are older than this, and that a newer snapshot replaces, are deleted. Negative: no limit."),
+    long("quorate.metadata.min.retention.ms").default("60000").at_least(0).not_in_kafka().doc("The records before a snapshot are kept for this long, unless the disk is nearly full. So a broker or a backup that lags a little needs no snapshot."),
     int("metadata.max.idle.interval.ms").default("500").at_least(0).doc("An idle active controller appends a no-op record this often, which makes lag visible. 0: never."),
 ];
 
