@@ -72,7 +72,7 @@ fn broker_with_an_old_or_empty_metadata_log_begins_with_all_changes() -> TestRes
     let list = Vec::from_iter((0..4000).map(|it| format!("{it}:1"))).join(",");
     for number in 0..30 {
         let configs = vec![("leader.replication.throttled.replicas".to_owned(), list.clone())];
-        it.create(NewTopic { configs, ..NewTopic::new(&format!("large-{number}"), 1, 1) })?;
+        it.create(NewTopic { configs, ..NewTopic::new(format!("large-{number}"), 1, 1) })?;
     }
     it.create(NewTopic::new("late", 1, 1))?;
     let remove = r#"rm -r "$DISK/__cluster_metadata-0""#;
