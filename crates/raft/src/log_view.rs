@@ -11,8 +11,6 @@ const DELETED_EPOCHS_MAX: usize = 1000;
 pub(crate) struct LogView {
     start: Offset,
     end: Offset,
-    /// Epoch of the record before `start`, if known. It is the last epoch of an empty log.
-    base_epoch: Option<Epoch>,
     /// (epoch, first offset), both ascending.
     epochs: Vec<(Epoch, Offset)>,
     /// Where the last epochs before `start` end, ascending. They show a divergence that a snapshot would hide.
@@ -66,7 +64,6 @@ impl LogView {
         LogView {
             start: log.start,
             end: log.end.offset,
-            base_epoch,
             deleted_epochs: before_start.into_iter().collect(),
             epochs: log.epoch_starts.clone(),
             persisted: log.end.offset,
@@ -85,13 +82,18 @@ impl LogView {
         OffsetAndEpoch { offset: self.end, epoch: self.last_epoch() }
     }
 
+    /// Epoch of the record before `start`, if known. It is the last epoch of an empty log.
+    fn base_epoch(&self) -> Option<Epoch> {
+        self.deleted_epochs.back().map(|it| it.epoch)
+    }
+
     /// The earliest epoch that this log knows, which may be that of the record before its start.
     pub fn first_epoch(&self) -> Epoch {
-        self.base_epoch.or(self.epochs.first().map(|(epoch, _)| *epoch)).unwrap_or(0)
+        self.base_epoch().or(self.epochs.first().map(|(epoch, _)| *epoch)).unwrap_or(0)
     }
 
     pub fn last_epoch(&self) -> Epoch {
-        self.epochs.last().map(|(epoch, _)| *epoch).or(self.base_epoch).unwrap_or(0)
+        self.epochs.last().map(|(epoch, _)| *epoch).or(self.base_epoch()).unwrap_or(0)
     }
 
     /// All below is synced.
@@ -190,7 +192,6 @@ impl LogView {
             return;
         }
         assert!(start <= self.end, "records that do not exist cannot be deleted");
-        self.base_epoch = self.epoch_before(start).or(self.base_epoch);
         self.remember_epochs_before(start);
         if start == self.end {
             self.epochs.clear();
@@ -220,7 +221,6 @@ impl LogView {
         self.persisted = id.offset;
         self.batches.clear();
         self.batches_from = id.offset;
-        self.base_epoch = Some(id.epoch);
         self.epochs.clear();
         self.deleted_epochs = VecDeque::from([id]);
         self.add_snapshot(id);
@@ -236,7 +236,7 @@ impl LogView {
         match after.checked_sub(1).and_then(|i| self.epochs.get(i)) {
             Some((floor, _)) => OffsetAndEpoch { offset, epoch: *floor },
             // `epoch` is older than everything in the log, so it ends at or before the start of the log.
-            None => OffsetAndEpoch { offset, epoch: self.base_epoch.unwrap_or(0).min(epoch) },
+            None => OffsetAndEpoch { offset, epoch: self.base_epoch().unwrap_or(0).min(epoch) },
         }
     }
 
@@ -303,7 +303,7 @@ impl LogView {
         let (epoch, kept_end) = *self.epochs.get(next)?;
         let kept_epoch = match next.checked_sub(1) {
             Some(kept) => self.epochs[kept].0,
-            None => self.base_epoch?,
+            None => self.base_epoch()?,
         };
         // A shorter log with a later epoch has lost records too: the kept log ends with records that were not committed.
         let is_behind = end < kept_end && last_epoch <= kept_epoch;
