@@ -153,8 +153,8 @@ pub struct LogConfig {
     pub retention_bytes: Option<u64>,
     /// `metadata.max.retention.ms`; `None` if negative.
     pub retention_age: Option<Duration>,
-    /// `quorate.metadata.min.retention.ms`.
-    pub retention_min: Duration,
+    /// `quorate.metadata.min.retention.ms`; `None` if 0.
+    pub retention_min: Option<Duration>,
     /// `metadata.max.idle.interval.ms`; `None` if 0.
     pub idle_interval: Option<Duration>,
 }
@@ -409,7 +409,7 @@ fn read_log(v: &mut Values<'_>) -> LogConfig {
         retention_bytes: not_negative(v.number("metadata.max.retention.bytes")),
         retention_age: not_negative(v.number("metadata.max.retention.ms"))
             .map(Duration::from_millis),
-        retention_min: v.millis("quorate.metadata.min.retention.ms"),
+        retention_min: above_zero(v.millis("quorate.metadata.min.retention.ms")),
         idle_interval: above_zero(v.millis("metadata.max.idle.interval.ms")),
     }
 }

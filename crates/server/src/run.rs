@@ -426,8 +426,9 @@ impl Server {
             retention: Retention {
                 max_bytes: config.log.retention_bytes,
                 max_ms: config.log.retention_age.map(millis),
-                min_ms: Some(config.log.retention_min)
-                    .filter(|it| !it.is_zero())
+                min_ms: config
+                    .log
+                    .retention_min
                     .max(config.zk_migration.as_ref().map(|_| quorate_zk_migration::LOG_KEPT))
                     .map(millis),
                 free_bytes: None,
