@@ -17,7 +17,8 @@ use std::time::Duration;
 const WARN_AGAIN: Duration = Duration::from_secs(60);
 
 impl Node {
-    /// Without a leader, this node cannot learn of a new ACL. And the caller gets no reason: Kafka's controller would exit if it did.
+    /// Without a leader, this node cannot learn of a new ACL. The caller's error code names no reason, because Kafka's controller may
+    /// exit on one that it does not expect.
     fn warn_of_denied_election(
         &mut self,
         now: Time,

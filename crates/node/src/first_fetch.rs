@@ -49,8 +49,8 @@ struct Held {
     fetch: FetchRequest,
     /// Raft would send a snapshot or the whole log. Otherwise it waits only because its log has diverged.
     lacks_log: bool,
-    /// When a voter gets its empty response.
-    respond_at: Option<Time>,
+    /// When it gets an empty response, if it is a voter's.
+    voter_waits_until: Option<Time>,
 }
 
 /// Who fetches, and from where.
@@ -58,12 +58,17 @@ struct Held {
 struct Fetcher {
     key: ReplicaKey,
     end: OffsetAndEpoch,
-    position: FetchPosition,
-    /// It may have published no metadata yet.
-    is_starting: bool,
+    /// What raft would send, if the broker may have published no metadata yet. `None` if it runs.
+    starts_at: Option<FetchPosition>,
     /// It may get a snapshot although the log has its records. A running broker that loads one keeps leading the replicas that were
     /// moved away. So one before Kafka 4.1, which may only be fenced, gets it only after a recovery.
     may_skip_log: bool,
+}
+
+impl Fetcher {
+    fn diverges(self) -> bool {
+        matches!(self.starts_at, Some(FetchPosition::Diverging(_)))
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -114,7 +119,8 @@ impl FirstFetches {
 
     pub(crate) fn next_timeout(&self) -> Option<(Time, &'static str)> {
         let first = self.first_deadline()?;
-        let others = self.held.values().filter_map(|it| it.respond_at).chain(self.next_snapshot_at);
+        let others =
+            self.held.values().filter_map(|it| it.voter_waits_until).chain(self.next_snapshot_at);
         Some((others.fold(first, Time::min), "a snapshot for an empty broker"))
     }
 
@@ -162,8 +168,8 @@ impl Node {
         fetch: FetchRequest,
     ) -> Option<FetchRequest> {
         let Some(fetcher) = self.fetcher(&fetch) else { return Some(fetch) };
-        let gets_snapshot = matches!(fetcher.position, FetchPosition::Snapshot(_));
-        let lacks_log = fetcher.end.offset == 0 || fetcher.is_starting && gets_snapshot;
+        let gets_snapshot = matches!(fetcher.starts_at, Some(FetchPosition::Snapshot(_)));
+        let lacks_log = fetcher.end.offset == 0 || gets_snapshot;
         let is_voter = self.raft.names_voter(&fetch);
         self.note_divergence(fetcher);
         if !lacks_log && !self.has_truncated(fetcher) {
@@ -174,8 +180,8 @@ impl Node {
             }
             return Some(fetch);
         }
-        let respond_at = is_voter.then_some(now + VOTER_WAIT);
-        let held = Held { context: context.clone(), fetch, lacks_log, respond_at };
+        let voter_waits_until = is_voter.then_some(now + VOTER_WAIT);
+        let held = Held { context: context.clone(), fetch, lacks_log, voter_waits_until };
         if !self.needs_current_snapshot(&held) {
             return Some(held.fetch);
         }
@@ -187,9 +193,7 @@ impl Node {
         let FirstFetches { diverged, brokers, .. } = &mut self.first_fetches;
         if !fetcher.may_skip_log || fetcher.end.epoch == self.raft.epoch() {
             diverged.remove(&fetcher.key);
-        } else if matches!(fetcher.position, FetchPosition::Diverging(_))
-            && diverged.len().max(brokers.len()) < DIVERGED_MAX
-        {
+        } else if fetcher.diverges() && diverged.len().max(brokers.len()) < DIVERGED_MAX {
             diverged.insert(fetcher.key);
         }
     }
@@ -197,21 +201,21 @@ impl Node {
     /// Whether a starting broker has removed what diverged. One that runs must get the divergence, which makes it exit.
     fn has_truncated(&self, fetcher: Fetcher) -> bool {
         fetcher.may_skip_log
-            && !matches!(fetcher.position, FetchPosition::Diverging(_))
+            && !fetcher.diverges()
             && self.first_fetches.diverged.contains(&fetcher.key)
     }
 
     fn needs_current_snapshot(&self, held: &Held) -> bool {
         let Some(fetcher) = self.fetcher(&held.fetch) else { return false };
         // The leader may need a voter to become active.
-        let may_wait = held.respond_at.is_none() || self.is_active();
+        let may_wait = held.voter_waits_until.is_none() || self.is_active();
         held.lacks_log && may_wait && self.may_have_partitions(&held.fetch)
             || self.has_truncated(fetcher)
     }
 
     /// Prepares the fetch that raft gets next, if it is a starting broker's.
     pub(crate) fn prepare_first_fetch(&mut self, token: RequestId, fetch: &mut FetchRequest) {
-        let Some(fetcher) = self.fetcher(fetch).filter(|it| it.is_starting) else { return };
+        let Some(fetcher) = self.fetcher(fetch).filter(|it| it.starts_at.is_some()) else { return };
         if self.may_have_partitions(fetch) {
             self.first_fetches.starting.insert(token);
         }
@@ -233,12 +237,12 @@ impl Node {
             let directory_id = Some(at.replica_directory_id).filter(|it| !it.is_zero());
             let key = ReplicaKey { id, directory_id };
             let end = OffsetAndEpoch { offset: at.fetch_offset, epoch: at.last_fetched_epoch };
-            let position = self.raft.fetch_position(Some(key), end);
             let is_starting = self.is_starting(id, at);
+            let starts_at = is_starting.then(|| self.raft.fetch_position(Some(key), end));
             let may_skip_log = !self.raft.names_voter(fetch)
                 && (at.high_watermark < 0
                     || is_starting && self.raft.was_recovered_since(end.epoch));
-            Fetcher { key, end, position, is_starting, may_skip_log }
+            Fetcher { key, end, starts_at, may_skip_log }
         })
     }
 
@@ -286,7 +290,7 @@ impl Node {
         };
         let free = Vec::from_iter(held.extract_if(.., is_free));
         for (token, _) in
-            held.extract_if(.., |_, it| it.respond_at.is_some_and(|it| it <= now.time))
+            held.extract_if(.., |_, it| it.voter_waits_until.is_some_and(|it| it <= now.time))
         {
             let response = self.raft.empty_fetch_response().into();
             out.push(Action::Respond { token, response });

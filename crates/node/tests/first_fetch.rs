@@ -1,6 +1,7 @@
 //! A broker that has partitions, but no metadata log, begins with a current snapshot.
 
 use quorate_base::Offset;
+use quorate_node::Status;
 use quorate_protocol::AnyResponse;
 use quorate_protocol::messages::FetchRequest;
 use quorate_testkit::driver::{Driver, config, create_topic, fetch};
@@ -13,6 +14,13 @@ fn with_topic() -> Driver {
     driver.broker(BROKER);
     driver.ask(7, create_topic("t", 1, 1));
     driver
+}
+
+/// A node with a topic in a later epoch, and its status before the restart.
+fn restarted() -> (Driver, Status) {
+    let driver = with_topic();
+    let before = driver.node.status();
+    (driver.crash_and_restart(), before)
 }
 
 /// The end of the snapshot that a replica is sent to, or -1.
@@ -93,9 +101,7 @@ fn starting_broker_gets_a_high_watermark_only_with_all_earlier_changes() {
 /// Nothing tells the node how many records the disk will return.
 #[test]
 fn records_from_the_disk_come_without_a_high_watermark() {
-    let driver = with_topic();
-    let before = driver.node.status();
-    let mut driver = driver.crash_and_restart();
+    let (mut driver, before) = restarted();
     let epoch = driver.node.status().epoch;
     let response = driver.ask(18, fetch(BROKER, 1, epoch, before.epoch, -1));
     let AnyResponse::Fetch(response) = response else { panic!("{response:?}") };
@@ -105,9 +111,7 @@ fn records_from_the_disk_come_without_a_high_watermark() {
 /// The leader has deleted the records that follow the broker's log.
 #[test]
 fn starting_broker_with_a_log_of_an_earlier_epoch_gets_a_current_snapshot() {
-    let driver = with_topic();
-    let before = driver.node.status();
-    let mut driver = driver.crash_and_restart();
+    let (mut driver, before) = restarted();
     fetch_from_start(&mut driver, BROKER);
     let now = driver.node.status();
     driver.step(quorate_node::Event::LogStartMoved { start: now.applied });
@@ -125,9 +129,7 @@ fn starting_broker_gets_a_current_snapshot_after_its_truncation() {
     for (broker, known, is_starting) in
         [(BROKER, -1, true), (12, -1, true), (12, Offset::MAX, false), (BROKER, 1, false)]
     {
-        let driver = with_topic();
-        let kept = driver.node.status();
-        let mut driver = driver.crash_and_restart();
+        let (mut driver, kept) = restarted();
         let now = driver.node.status();
         let mut from =
             |offset| offered(&driver.ask(18, fetch(broker, offset, now.epoch, kept.epoch, known)));
@@ -158,9 +160,7 @@ fn broker_of_kafka_3_9_gets_that_snapshot_after_a_recovery() {
 
 #[test]
 fn leader_remembers_a_limited_number_of_divergences() {
-    let driver = with_topic();
-    let kept = driver.node.status();
-    let mut driver = driver.crash_and_restart();
+    let (mut driver, kept) = restarted();
     let epoch = driver.node.status().epoch;
     let mut from = |id, offset| offered(&driver.ask(18, fetch(id, offset, epoch, kept.epoch, -1)));
     (100..2000).for_each(|id| assert_eq!(from(id, 9999), -1));
