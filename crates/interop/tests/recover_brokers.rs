@@ -37,6 +37,14 @@ fn brokers_of_4_4_with_a_snapshot_of_the_lost_part_go_on_in_a_static_quorum() ->
     brokers_that_knew_more("recover-brokers-44", KafkaVersion::V4_4_0, false, true)
 }
 
+/// Runs a script that knows a voter's directory as `$VOTER`, and a broker's as `$DISK`.
+pub fn shell(script: &str, voter: &Path, disk: &Path) -> TestResult<()> {
+    let status =
+        Command::new("sh").args(["-ec", script]).env("VOTER", voter).env("DISK", disk).status();
+    ensure!(status.as_ref().is_ok_and(|it| it.success()), "{script}: {status:?}");
+    Ok(())
+}
+
 /// Follows "Brokers have run with the wrong quorum". The mistaken quorum lacks a topic, so the broker sets it aside.
 #[test]
 fn stray_keeps_its_records_when_it_is_put_back() -> TestResult<()> {
@@ -53,12 +61,7 @@ fn stray_keeps_its_records_when_it_is_put_back() -> TestResult<()> {
     let mut it = Test { quorum, kafka, dynamic: true, snapshots: false };
     let (voter, disk) =
         (it.quorum.controller(FIRST).dir().to_owned(), it.broker(1).dir().to_owned());
-    let shell = |script: &str| -> TestResult<()> {
-        let mut sh = Command::new("sh");
-        let status = sh.args(["-ec", script]).env("VOTER", &voter).env("DISK", &disk).status();
-        ensure!(status.as_ref().is_ok_and(|it| it.success()), "{script}: {status:?}");
-        Ok(())
-    };
+    let shell = |script: &str| shell(script, &voter, &disk);
     let recover_after = |it: &mut Test, script: &str| -> TestResult<()> {
         it.broker(1).stop(DEADLINE)?;
         it.quorum.controller(FIRST).stop(DEADLINE)?;

@@ -1,11 +1,12 @@
 //! A real broker whose metadata log is not the leader's: it is old, or gone, or ahead. The broker must keep its records.
 
+use crate::recover_brokers::shell;
 use quorate_client::{Admin, NewTopic};
 use quorate_interop::{
-    Controller, DEADLINE, Failure, KafkaVersion, Quorum, Signal, TestResult, ensure, wait_for,
+    Controller, DEADLINE, Failure, KafkaVersion, Quorum, QuorumBuilder, Signal, TestResult, ensure,
+    wait_for,
 };
 use std::fs;
-use std::process::Command;
 
 const VOTER: i32 = 3001;
 const KAFKA: KafkaVersion = KafkaVersion::V4_3_0;
@@ -15,8 +16,12 @@ struct Test(Quorum);
 
 impl Test {
     fn start(name: &str) -> TestResult<Test> {
-        let builder = Quorum::builder(name).release_version(KAFKA.release_version());
-        builder.voter(Controller::Quorate).broker(KAFKA).start().map(Test)
+        Test::with(Quorum::builder(name), KAFKA)
+    }
+
+    fn with(builder: QuorumBuilder, kafka: KafkaVersion) -> TestResult<Test> {
+        let builder = builder.release_version(kafka.release_version());
+        builder.voter(Controller::Quorate).broker(kafka).start().map(Test)
     }
 
     fn broker(&mut self) -> &mut quorate_interop::Node {
@@ -24,11 +29,8 @@ impl Test {
     }
 
     fn shell(&mut self, script: &str) -> TestResult<()> {
-        let mut sh = Command::new("sh");
-        sh.env("VOTER", self.0.controller(VOTER).dir()).env("DISK", self.broker().dir());
-        let status = sh.args(["-ec", script]).status();
-        ensure!(status.as_ref().is_ok_and(|it| it.success()), "{script}: {status:?}");
-        Ok(())
+        let voter = self.0.controller(VOTER).dir().to_owned();
+        shell(script, &voter, self.broker().dir())
     }
 
     fn create(&mut self, topic: NewTopic) -> TestResult<()> {
@@ -110,6 +112,44 @@ fn running_broker_keeps_its_records_after_an_old_copy_has_deleted_its_log() -> T
     })?;
     ensure!(it.brokers_log()?.contains("requested truncation"), "it had another reason");
     it.shell(r#"test -d "$DISK/late-0""#)?;
+    it.0.discard();
+    Ok(())
+}
+
+/// A broker of Kafka 3.9 gets no current snapshot after its truncation, so it loads its own.
+#[test]
+fn broker_with_a_snapshot_of_the_lost_part_stays_fenced() -> TestResult<()> {
+    let builder = Quorum::builder("starting-lost-snapshot")
+        .property("broker.session.timeout.ms", "4000")
+        .broker_property(INTERVAL, "200");
+    let mut it = Test::with(builder, KafkaVersion::V3_9_1)?;
+    it.0.controller(VOTER).signal(Signal::STOP)?;
+    it.shell(r#"cp -a "$VOTER" "$VOTER.old""#)?;
+    it.0.controller(VOTER).signal(Signal::CONT)?;
+    it.create(NewTopic::new("late", 50, 1))?;
+    let committed = it.0.await_leader()?.1.high_watermark;
+    wait_for("the broker has a snapshot with the topic", DEADLINE, || {
+        let newest = r#"$(ls "$DISK/__cluster_metadata-0" | grep '^0.*checkpoint$' | tail -1 | cut -d- -f1)"#;
+        it.shell(&format!(r#"test "{newest}" -ge {committed}"#))
+    })?;
+    it.broker().stop(DEADLINE)?;
+    it.0.controller(VOTER).kill();
+    it.shell(r#"rm -r "$VOTER"; mv "$VOTER.old" "$VOTER""#)?;
+    // The log must not reach that snapshot while the broker starts.
+    it.0.controller(VOTER).set_property("metadata.max.idle.interval.ms", "0")?;
+    it.0.controller(VOTER).start()?;
+    let starts = it.brokers_log()?.matches("Kafka Server started").count();
+    it.broker().start()?;
+    let log = it.0.controller(VOTER).log().to_owned();
+    wait_for("the leader names the broker", DEADLINE, || {
+        let log = fs::read_to_string(&log).map_err(|it| Failure(it.to_string()))?;
+        ensure!(log.contains("broker 1 stays fenced"), "not yet");
+        Ok(())
+    })?;
+    ensure!(
+        starts > 0 && it.brokers_log()?.matches("Kafka Server started").count() == starts,
+        "it has started"
+    );
     it.0.discard();
     Ok(())
 }

@@ -12,6 +12,7 @@ mod config;
 mod event;
 mod first_fetch;
 mod forwarded_changes;
+mod lost_metadata;
 #[cfg(feature = "mutants")]
 mod mutants;
 mod node;

@@ -4,6 +4,7 @@ use crate::config::{NodeConfig, Recovered};
 use crate::event::{Event, RequestId};
 use crate::first_fetch::FirstFetches;
 use crate::forwarded_changes::ForwardedChanges;
+use crate::lost_metadata::LostMetadata;
 use crate::registration::Registration;
 use crate::tail::{Copies, LogTail};
 use quorate_base::{Epoch, NodeId, Now, Offset, OffsetAndEpoch, Time};
@@ -40,6 +41,8 @@ pub struct Node {
     pub(crate) registration: Registration,
     pub(crate) forwarded: ForwardedChanges,
     pub(crate) first_fetches: FirstFetches,
+    /// The fenced brokers that have loaded metadata which this quorum has lost.
+    pub(crate) lost_metadata: BTreeMap<NodeId, LostMetadata>,
     /// The logins with which other voters fetched from this node, which may differ from this node's own, and their addresses.
     pub(crate) voter_users: Arc<BTreeMap<NodeId, (OwnLogin, std::net::IpAddr)>>,
     /// When a user of `quorate.controller.principals` last fetched with each id.
@@ -111,6 +114,7 @@ impl Node {
             registration: Registration::default(),
             forwarded: ForwardedChanges::default(),
             first_fetches: FirstFetches::default(),
+            lost_metadata: BTreeMap::new(),
             voter_users: Arc::default(),
             controller_fetches: BTreeMap::new(),
             warned_of_denial: None,
@@ -312,10 +316,11 @@ impl Node {
         now: Now,
         token: RequestId,
         context: RequestContext,
-        request: ControllerRequest,
+        mut request: ControllerRequest,
     ) {
         // Peers send ApiVersions to each other, but the response is about the whole node.
         if handler(&request) != Handler::Raft {
+            self.check_for_lost_metadata(now.time, &context, &mut request);
             self.note_forwarded_change(token, &context, &request);
             // A standby may still take this node for its leader from before the recovery.
             let may_be_use = self.raft.is_unused()

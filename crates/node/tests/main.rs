@@ -2,6 +2,7 @@
 
 mod first_fetch;
 mod forwarded_changes;
+mod lost_metadata;
 mod new_voters;
 mod single_voter;
 mod two_voters;

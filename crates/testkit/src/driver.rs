@@ -53,6 +53,8 @@ pub struct Driver {
     pub fatal: Option<String>,
     /// Log messages about errors.
     pub errors: Vec<String>,
+    /// The lines of incidents.
+    pub incidents: Vec<String>,
     /// The principal of this driver's requests.
     pub principal: Principal,
     config: NodeConfig,
@@ -130,6 +132,7 @@ impl Driver {
             published: None,
             fatal: None,
             errors: Vec::new(),
+            incidents: Vec::new(),
             principal: Principal::anonymous(),
             config,
             next_token: 1,
@@ -185,6 +188,9 @@ impl Driver {
                 }
                 Action::Fatal { message } => self.fatal = Some(message),
                 Action::Log { level: LogLevel::Error, message } => self.errors.push(message),
+                Action::Log { level: LogLevel::Incident(_), message } => {
+                    self.incidents.push(message)
+                }
                 Action::RoleChanged { .. }
                 | Action::Explain { .. }
                 | Action::Resume { .. }

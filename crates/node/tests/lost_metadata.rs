@@ -1,0 +1,74 @@
+//! A broker that has loaded metadata from beyond the end of the log stays fenced.
+
+use quorate_base::Offset;
+use quorate_protocol::AnyResponse;
+use quorate_protocol::messages::{BrokerHeartbeatRequest, FetchRequest};
+use quorate_testkit::driver::{Driver, config, create_topic, fetch, heartbeat, registration};
+use std::time::Duration;
+
+const BROKER: i32 = 11;
+
+struct Test {
+    driver: Driver,
+    broker_epoch: i64,
+}
+
+impl Test {
+    fn start() -> Test {
+        let mut driver = Driver::start(config());
+        driver.broker(12);
+        let response = driver.ask(4, registration(BROKER, 1));
+        let AnyResponse::BrokerRegistration(response) = response else { panic!("{response:?}") };
+        Test { driver, broker_epoch: response.broker_epoch }
+    }
+
+    fn end(&self) -> Offset {
+        self.driver.node.status().log_end
+    }
+
+    fn fetch(&mut self) {
+        let epoch = self.driver.node.status().epoch;
+        let request = fetch(BROKER, self.end(), epoch, epoch, Offset::MAX);
+        self.driver.ask(17, FetchRequest { max_wait_ms: 0, ..request });
+    }
+
+    /// Whether the broker may go on with its start after a heartbeat with that offset.
+    fn may_start(&mut self, current_metadata_offset: Offset) -> bool {
+        let request = heartbeat(BROKER, self.broker_epoch);
+        let response =
+            self.driver.ask(2, BrokerHeartbeatRequest { current_metadata_offset, ..request });
+        let AnyResponse::BrokerHeartbeat(response) = response else { panic!("{response:?}") };
+        assert_eq!((response.error_code, response.is_fenced), (0, !response.is_caught_up));
+        response.is_caught_up
+    }
+}
+
+#[test]
+fn broker_beyond_the_end_of_the_log_stays_fenced() {
+    let mut it = Test::start();
+    it.fetch();
+    let lost = it.end() + 5;
+    assert!(!it.may_start(lost));
+    assert_eq!(it.driver.incidents, [""; 0], "a deposed leader may see the same");
+
+    it.driver.ask(7, create_topic("t", 20, 1));
+    it.driver.pass(Duration::from_secs(10));
+    assert!(it.end() > lost + 1);
+    assert!(!it.may_start(it.end() - 1), "it has applied new records to the lost ones");
+    assert!(!it.may_start(it.end() - 1));
+    let [line] = &it.driver.incidents[..] else { panic!("{:?}", it.driver.incidents) };
+    assert!(line.contains("broker 11 stays fenced") && line.contains(&format!("offset {lost} ")));
+}
+
+#[test]
+fn broker_starts_after_it_has_replaced_the_lost_metadata() {
+    let mut it = Test::start();
+    it.fetch();
+    assert!(!it.may_start(it.end() + 5));
+    assert!(it.may_start(it.end() - 1));
+}
+
+#[test]
+fn client_without_a_log_may_name_any_offset() {
+    assert!(Test::start().may_start(Offset::MAX));
+}
