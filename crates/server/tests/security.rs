@@ -382,6 +382,25 @@ fn what_could_let_anybody_in_stops_the_start() {
     assert!(error.contains("/absent"), "{error}");
 }
 
+#[test]
+fn keys_come_only_from_the_settings_of_oauthbearer() {
+    let load = |mechanisms| {
+        let lines = format!(
+            "sasl.enabled.mechanisms={mechanisms}\n\
+             sasl.mechanism.controller.protocol=PLAIN\n\
+             listener.name.controller.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required \
+             username=\"a\" password=\"b\" user_a=\"b\";\n\
+             sasl.oauthbearer.token.endpoint.url=file:///absent\n\
+             sasl.oauthbearer.jwks.endpoint.url=file:///general\n\
+             listener.name.controller.oauthbearer.sasl.oauthbearer.jwks.endpoint.url=file:///own\n"
+        );
+        security("SASL_PLAINTEXT", &lines).err()
+    };
+    let error = load("PLAIN,OAUTHBEARER").expect("neither file exists");
+    assert!(error.contains("/own"), "{error}");
+    assert_eq!(load("PLAIN"), None);
+}
+
 /// Whoever listens at the address of a stopped voter chooses the number.
 #[test]
 fn controller_computes_no_more_iterations_than_its_credential_needs() {

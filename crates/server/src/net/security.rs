@@ -172,7 +172,9 @@ impl ListenerAuth {
         let sasl = match settings.sasl.clone() {
             None => None,
             Some(settings) => {
-                let mut oauth = settings.mechanisms.iter().map(|it| &it.oauth);
+                // Every mechanism has read these settings, but without OAUTHBEARER's prefix and JAAS line.
+                let is_oauth = |it: &&MechanismSettings| it.mechanism == Mechanism::OauthBearer;
+                let mut oauth = settings.mechanisms.iter().filter(is_oauth).map(|it| &it.oauth);
                 let keys = oauth.find_map(|it| Some(KeySource::open(it.jwks_url.as_ref()?, it)));
                 let keys = keys.transpose()?;
                 let kerberos = settings.mechanisms.iter().find_map(|it| it.kerberos.as_ref());
