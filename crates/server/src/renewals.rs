@@ -118,7 +118,7 @@ pub(crate) fn watch_certificates(
         let of_stores = (security.unusable_stores() > 0 && !restart_works)
             .then(|| "a key or trust store cannot be used; its log says why".to_owned());
         telemetry.certificates.set(security.first_certificate_ends(), security.unusable_stores());
-        telemetry.certificates.unusable_file.send_replace(security.unusable_login().or(of_stores));
+        telemetry.certificates.unusable_file.replace(security.unusable_login().or(of_stores));
     };
     record(&security);
     reload_regularly(move || {

@@ -252,7 +252,7 @@ impl Inner {
             let Err(who) = changes.admit(&author, line.len(), written, Instant::now()) else {
                 return true;
             };
-            shared.stats.last_counted_change.send_replace(Some((now_ms, who)));
+            shared.stats.last_counted_change.replace(Some((now_ms, who)));
             false
         });
         has_room.then_some(line)

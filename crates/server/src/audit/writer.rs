@@ -38,7 +38,7 @@ impl AuditStats {
     /// Whether the last write has failed, or the running one hangs.
     pub(crate) fn cannot_write(&self, now: Instant) -> bool {
         let hangs = |since: Instant| now.saturating_duration_since(since) > HANGS_AFTER;
-        self.is_failing.load(Relaxed) || self.last_round.borrow().is_some_and(hangs)
+        self.is_failing.load(Relaxed) || self.last_round.get().is_some_and(hangs)
     }
 }
 
@@ -169,10 +169,10 @@ struct Writer {
 
 impl Writer {
     fn run(mut self) {
-        self.shared.stats.last_round.send_replace(Some(Instant::now()));
+        self.shared.stats.last_round.replace(Some(Instant::now()));
         self.note("started", Vec::new());
         loop {
-            self.shared.stats.last_round.send_replace(Some(Instant::now()));
+            self.shared.stats.last_round.replace(Some(Instant::now()));
             let mut first = match self.receiver.recv_timeout(TICK) {
                 Ok(message) => Some(message),
                 Err(RecvTimeoutError::Timeout) => None,

@@ -272,13 +272,13 @@ impl Core {
     /// Tells the node when its disk begins or ends to fail or to hang. The thread that checks it could not report a hang.
     fn tell_state_of_disk(&mut self, at: Instant, actions: &mut Vec<Action>) {
         let (telemetry, now) = (&self.tools.telemetry, self.tools.clock.time_at(at));
-        let (saving_since, raft) = (*telemetry.saving_since.borrow(), self.node.raft());
+        let (saving_since, raft) = (telemetry.saving_since.get(), self.node.raft());
         let hangs = hanging_save(saving_since, now).is_some();
         // An only voter would need this one at once, and resigns while it saves its epoch.
         let is_too_slow = raft.voters().len() == 1
             && !raft.is_voter()
-            && telemetry.save_times.borrow().is_doubtful(saving_since.map(|it| now.since(it)));
-        let can_save_vote = !hangs && !is_too_slow && telemetry.unwritable.borrow().is_none();
+            && telemetry.save_times.get().is_doubtful(saving_since.map(|it| now.since(it)));
+        let can_save_vote = !hangs && !is_too_slow && telemetry.unwritable.get().is_none();
         if std::mem::replace(&mut self.can_save_vote, can_save_vote) != can_save_vote {
             self.step(Event::DiskChecked { can_save_vote }, actions);
         }

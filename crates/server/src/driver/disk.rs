@@ -248,7 +248,7 @@ fn work(
                 files.now(log)?;
                 marks.flush();
                 keep_truncated(log, to);
-                let is_mark_saved = telemetry.unwritable.borrow().is_none();
+                let is_mark_saved = telemetry.unwritable.get().is_none();
                 quorate_node_io::truncate(log, to, is_mark_saved)?;
                 let _ = done.send(());
             }

@@ -38,7 +38,7 @@ impl FileCheck<'_> {
             return self.now(log).map(|()| true);
         }
         if let Some(why) = self.reads.problem()
-            && self.telemetry.missing_file.send_replace(Some(why.clone())).as_ref() != Some(&why)
+            && self.telemetry.missing_file.replace(Some(why.clone())).as_ref() != Some(&why)
         {
             tracing::warn!(
                 "{why}. This controller still appends to its log, but it neither checks its files nor deletes old ones. Check the disk"
@@ -60,7 +60,7 @@ impl FileCheck<'_> {
         match log.check_in_place() {
             Ok(written) => {
                 self.unwritten = None;
-                self.telemetry.missing_file.send_replace(log.find_foreign_file());
+                self.telemetry.missing_file.replace(log.find_foreign_file());
                 for path in written {
                     tracing::warn!(
                         "{} was deleted, and the next start needs it. This process has written it again. Keep clean-up jobs away \
@@ -78,14 +78,14 @@ impl FileCheck<'_> {
                 tracing::error!(
                     "{error}. Its content is lost if you stop this process. It tries again"
                 );
-                self.telemetry.missing_file.send_replace(Some(error.to_string()));
+                self.telemetry.missing_file.replace(Some(error.to_string()));
                 interval = INTERVAL_AFTER_FAILURE;
             }
             // Other errors do not mean that a file is lost. For example, there may be too many open files.
             Err(error) => {
                 as_damage(&error).map_or(Ok(()), Err)?;
                 if let Some(why) = as_obstacle(&error).or_else(|| log.find_foreign_file()) {
-                    self.telemetry.missing_file.send_replace(Some(why));
+                    self.telemetry.missing_file.replace(Some(why));
                 }
                 tracing::debug!("the files of the metadata log could not be checked: {error}")
             }

@@ -42,11 +42,11 @@ impl MarkThread {
                 (newest, is_saved) = (mark.or(newest.take()), false);
                 return;
             }
-            telemetry.saving_since.send_replace(Some(telemetry.clock.time()));
+            telemetry.saving_since.replace(Some(telemetry.clock.time()));
             // The mark may be out of date: a save that fails is repeated within a second.
             let is_due = mark.is_some() || !is_saved || is_old || store.is_missing();
             // Only a save shows that a slow disk has recovered, and an idle quorum has none.
-            let is_due = is_due || telemetry.save_times.borrow().was_last_slow();
+            let is_due = is_due || telemetry.save_times.get().was_last_slow();
             newest = mark.or(newest.take());
             let saved = newest.clone().filter(|_| is_due).map_or(Ok(()), |mark| {
                 let began = telemetry.clock.time();
@@ -57,8 +57,8 @@ impl MarkThread {
             is_saved = saved.is_ok();
             let failure =
                 saved.and_then(|()| store.check_writable()).err().map(|it| it.to_string());
-            telemetry.saving_since.send_replace(None);
-            let before = telemetry.unwritable.send_replace(failure.clone());
+            telemetry.saving_since.replace(None);
+            let before = telemetry.unwritable.replace(failure.clone());
             if let Some(error) = failure.filter(|it| Some(it) != before.as_ref()) {
                 tracing::warn!(
                     "this controller could not save a vote or its committed offset: {error}. Check its disk, the owner of its \
@@ -132,10 +132,10 @@ impl MarkThread {
 
 /// Warns when the disk becomes too slow for elections.
 fn note_save(telemetry: &Telemetry, took: Duration) {
-    let was_slow = telemetry.save_times.borrow().always_slow().is_some();
-    telemetry.save_times.send_modify(|it| it.note(took));
-    let slow = telemetry.save_times.borrow().always_slow();
-    if let Some(took) = slow.filter(|_| !was_slow) {
+    let mut times = telemetry.save_times.get();
+    times.note(took);
+    let was_slow = telemetry.save_times.replace(times).always_slow().is_some();
+    if let Some(took) = times.always_slow().filter(|_| !was_slow) {
         tracing::warn!(
             "this controller needs {} ms to save a small file. An election that needs its vote takes long, and it does not become the \
              second voter of a quorum. Check its disk",

@@ -13,22 +13,20 @@ impl HttpState {
         let (now, view, image) = (self.now(), self.view(), self.image());
         let (telemetry, problems) = (&self.telemetry, self.partition_problems());
         let risks = self.risks.get();
-        // A borrow in the literal below would last until its end. A second one would then wait behind a writer that waits for it.
-        let files = self.files.borrow().clone();
-        let last_counted_change = telemetry.audit.last_counted_change.borrow().clone();
-        let migration = *telemetry.zk_migration.borrow();
+        let files = self.files.get();
+        let last_counted_change = telemetry.audit.last_counted_change.get();
+        let migration = telemetry.zk_migration.get();
         let is_active = view.as_ref().is_some_and(|it| it.node.status.active);
         let has_zookeeper_brokers = || image.cluster.brokers().any(|it| it.is_migrating_zk_broker);
         let is_unserved =
             migration.is_none() && is_active && image.is_migrating() && has_zookeeper_brokers();
         let migration = migration.unwrap_or_default();
-        let of_metadata = telemetry.missing_file.borrow().clone().or(files.damaged_vote);
-        let of_migration =
-            telemetry.unusable_migration_file.borrow().clone().filter(|_| image.is_migrating());
-        let of_login = telemetry.certificates.unusable_file.borrow().clone().or(of_migration);
+        let of_metadata = telemetry.missing_file.get().or(files.damaged_vote);
+        let of_migration = telemetry.unusable_migration_file.get().filter(|_| image.is_migrating());
+        let of_login = telemetry.certificates.unusable_file.get().or(of_migration);
         let voters =
             Vec::from_iter(view.iter().flat_map(|it| &it.node.quorum.voters).map(|it| it.key.id));
-        let saving = telemetry.saving_since.borrow().map(|it| now.time.since(it));
+        let saving = telemetry.saving_since.get().map(|it| now.time.since(it));
         NodeReport {
             node_id: Some(self.identity.node_id),
             no_vote: view
@@ -86,8 +84,8 @@ impl HttpState {
             rejected_token: risks.and_then(|it| it.rejected_token()),
             unusable_file: of_metadata.or(of_login).or(files.forbidden_file),
             unwritable: self.unwritable(view.as_deref(), now),
-            slow_save_ms: telemetry.save_times.borrow().always_slow().and_then(|it| it.as_millis().try_into().ok()),
-            may_save_slowly: telemetry.save_times.borrow().is_doubtful(saving),
+            slow_save_ms: telemetry.save_times.get().always_slow().and_then(|it| it.as_millis().try_into().ok()),
+            may_save_slowly: telemetry.save_times.get().is_doubtful(saving),
             ignored_acls: risks.map_or(0, |it| it.ignored_acls(&image)),
             values_at_risk: quorate_controller::decide::old_voters::values_at_risk(&image, &voters),
             refusals: telemetry.audit.refusals(),
@@ -97,10 +95,10 @@ impl HttpState {
 
     /// Why its disk would not take a vote or a change now. It may fail, or hang.
     fn unwritable(&self, view: Option<&CoreView>, now: Now) -> Option<String> {
-        let waited = hanging_write(view, *self.telemetry.saving_since.borrow(), now);
+        let waited = hanging_write(view, self.telemetry.saving_since.get(), now);
         let hangs = waited
             .map(|it| format!("a write has been waiting for its disk for {} s", it.as_secs()));
-        hangs.or_else(|| self.telemetry.unwritable.borrow().clone())
+        hangs.or_else(|| self.telemetry.unwritable.get())
     }
 
     /// The results of fast fencing on this controller, with those of its earlier processes.
@@ -121,7 +119,7 @@ impl HttpState {
     }
 }
 
-/// The report once borrowed the result of the disk's check twice. A new result in between stopped both threads for good.
+/// The report once borrowed the result of the disk's check twice, and later the times of the saves. A new result in between stopped both threads for good.
 #[cfg(test)]
 #[test]
 fn report_and_check_of_the_disk_do_not_block_each_other() {
@@ -152,7 +150,8 @@ fn report_and_check_of_the_disk_do_not_block_each_other() {
     let (checked, (done, ended)) = (Arc::downgrade(&state), mpsc::channel());
     std::thread::spawn(move || {
         while let Some(state) = checked.upgrade() {
-            state.files.send_replace(Default::default());
+            state.files.replace(Default::default());
+            state.telemetry.save_times.replace(Default::default());
         }
     });
     std::thread::spawn(move || {

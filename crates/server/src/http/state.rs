@@ -19,7 +19,7 @@ use crate::net::voter_calls::VoterCalls;
 use crate::observations::Observations;
 use crate::risks::Risks;
 use crate::survey::stop_checks::StopChecks;
-use crate::telemetry::Telemetry;
+use crate::telemetry::{Latest, Telemetry};
 use quorate_base::{NodeId, Now, Offset, Time, Uuid};
 use quorate_config::BalancerConfig;
 use quorate_config::address::Listener;
@@ -79,7 +79,7 @@ pub struct HttpState {
     /// Offset of the newest snapshot seen, and when it was seen, in milliseconds since 1970.
     snapshot_seen: (AtomicI64, AtomicI64),
     metric_hash: (AtomicI64, AtomicU64),
-    pub(super) files: watch::Sender<DiskStatus>,
+    pub(super) files: Latest<DiskStatus>,
     /// The results of fast fencing before this process started.
     pub(super) earlier_fencing: FencingReport,
     /// They are known before the core thread starts.
@@ -130,7 +130,7 @@ impl HttpState {
             hash: Arc::default(),
             snapshot_seen: (AtomicI64::new(0), AtomicI64::new(0)),
             metric_hash: (AtomicI64::new(-1), AtomicU64::new(0)),
-            files: watch::Sender::new(DiskStatus::default()),
+            files: Latest::default(),
             earlier_fencing: FencingReport::default(),
             risks: OnceLock::new(),
             stop_checks: OnceLock::new(),
@@ -257,7 +257,7 @@ impl HttpState {
         let not_ready = self.readiness(last_view.as_deref(), now).err();
         let view = last_view.clone().filter(|_| health::is_current(&signs));
         let PublishedImage { image, offset: applied, .. } = self.published.borrow().clone();
-        let (hash_offset, files) = (self.metric_hash.0.load(Relaxed), self.files.borrow().clone());
+        let (hash_offset, files) = (self.metric_hash.0.load(Relaxed), self.files.get());
         Sample {
             node_id: self.identity.node_id,
             now,
@@ -330,7 +330,7 @@ impl HttpState {
             let node = self.identity.node_id;
             let look = move || DiskStatus::look(node, &root, &metadata_dir);
             let Ok(facts) = tokio::task::spawn_blocking(look).await else { return };
-            self.files.send_replace(facts);
+            self.files.replace(facts);
             tokio::time::sleep(FILES_PAUSE).await;
         }
     }

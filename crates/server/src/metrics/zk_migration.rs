@@ -8,7 +8,7 @@ use quorate_zk_migration::Status;
 
 /// `None` on a node without the setting of the migration.
 fn status(s: &Sample) -> Option<Status> {
-    *s.telemetry.zk_migration.borrow()
+    s.telemetry.zk_migration.get()
 }
 
 /// Whether this node should write to ZooKeeper now.

@@ -4,6 +4,7 @@
 mod disk_jobs;
 mod histogram;
 mod incidents;
+mod latest;
 mod queues;
 mod requests;
 pub(crate) mod save_times;
@@ -11,6 +12,7 @@ pub(crate) mod save_times;
 pub use disk_jobs::DiskJobs;
 pub use histogram::{Distribution, Histogram, Recent};
 pub use incidents::{Incidents, REPORT_AGAIN};
+pub use latest::Latest;
 pub use queues::{QueueLevel, Queues};
 pub use requests::{ApiStats, RequestStats};
 
@@ -86,15 +88,15 @@ pub struct Telemetry {
     /// The snapshot that is being written.
     pub snapshot_writes: DiskJobs,
     /// Why the next start would lack a file of the metadata directory.
-    pub missing_file: tokio::sync::watch::Sender<Option<String>>,
+    pub missing_file: Latest<Option<String>>,
     /// Why it could not use the stores or the JAAS file of a migration from ZooKeeper.
-    pub unusable_migration_file: tokio::sync::watch::Sender<Option<String>>,
+    pub unusable_migration_file: Latest<Option<String>>,
     /// Why the committed offset or a vote cannot be saved.
-    pub unwritable: tokio::sync::watch::Sender<Option<String>>,
+    pub unwritable: Latest<Option<String>>,
     /// How long the last saves of the committed offset took.
-    pub save_times: tokio::sync::watch::Sender<save_times::SaveTimes>,
+    pub save_times: Latest<save_times::SaveTimes>,
     /// Since when the committed offset is being saved, or the directories are being checked.
-    pub saving_since: tokio::sync::watch::Sender<Option<quorate_base::Time>>,
+    pub saving_since: Latest<Option<quorate_base::Time>>,
     /// What waits for the core thread's helpers.
     pub queues: Queues,
     /// Client requests, by API.
@@ -121,7 +123,7 @@ pub struct Telemetry {
     /// look like its own.
     pub is_broker_settled: AtomicBool,
     /// The driver of a migration from ZooKeeper; `None` on a node without its setting.
-    pub zk_migration: tokio::sync::watch::Sender<Option<quorate_zk_migration::Status>>,
+    pub zk_migration: Latest<Option<quorate_zk_migration::Status>>,
     stopping: AtomicBool,
     holds_last_copy: AtomicBool,
 }
@@ -138,11 +140,11 @@ impl Telemetry {
             has_read_failed: AtomicBool::new(false),
             cannot_name_leader: AtomicBool::new(false),
             snapshot_writes: DiskJobs::default(),
-            missing_file: tokio::sync::watch::Sender::default(),
-            unusable_migration_file: tokio::sync::watch::Sender::default(),
-            unwritable: tokio::sync::watch::Sender::default(),
-            save_times: tokio::sync::watch::Sender::default(),
-            saving_since: tokio::sync::watch::Sender::default(),
+            missing_file: Latest::default(),
+            unusable_migration_file: Latest::default(),
+            unwritable: Latest::default(),
+            save_times: Latest::default(),
+            saving_since: Latest::default(),
             queues: Queues::default(),
             requests: RequestStats::default(),
             connections: ConnectionStats::default(),
@@ -155,7 +157,7 @@ impl Telemetry {
             unreachable_brokers: Counter::default(),
             supervised_broker: OnceLock::new(),
             is_broker_settled: AtomicBool::new(false),
-            zk_migration: tokio::sync::watch::Sender::default(),
+            zk_migration: Latest::default(),
             stopping: AtomicBool::new(false),
             holds_last_copy: AtomicBool::new(false),
         })
@@ -424,7 +426,7 @@ pub struct CertificateStats {
     of_migration: AtomicI64,
     unusable_stores: AtomicU64,
     /// Why a store or a keytab cannot be loaded now.
-    pub unusable_file: tokio::sync::watch::Sender<Option<String>>,
+    pub unusable_file: Latest<Option<String>>,
 }
 
 impl CertificateStats {
@@ -461,13 +463,13 @@ pub struct AuditStats {
     /// Whether the last write has failed.
     pub is_failing: AtomicBool,
     /// When the writing thread last came back from the disk. It does that once per second.
-    pub last_round: tokio::sync::watch::Sender<Option<std::time::Instant>>,
+    pub last_round: Latest<Option<std::time::Instant>>,
     /// Lost lines, by reason.
     pub lost: LabelledCounter,
     /// Denials that were counted, but not logged one by one.
     pub suppressed: Counter,
     /// The last change that got no line of its own: when, in milliseconds since 1970, and by whom.
-    pub last_counted_change: tokio::sync::watch::Sender<Option<(i64, String)>>,
+    pub last_counted_change: Latest<Option<(i64, String)>>,
     /// The newest refusals that can keep a broker out: when, in milliseconds since 1970, and what.
     refusals: Mutex<Vec<(i64, String)>>,
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 const SLOW_SAVE: Duration = Duration::from_secs(1);
 
 /// How long the last saves took, the newest first.
-#[derive(Debug, Default)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct SaveTimes([Duration; 3]);
 
 impl SaveTimes {

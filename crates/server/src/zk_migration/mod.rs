@@ -97,7 +97,7 @@ fn watch_files(
             Some(next) => next.zk_migration.map_or(Ok(()), check),
             None => Err(why),
         });
-        telemetry.unusable_migration_file.send_replace(checked.err());
+        telemetry.unusable_migration_file.replace(checked.err());
     })
 }
 
@@ -188,7 +188,7 @@ impl Edge {
             };
             if let Some(event) = event {
                 self.driver.step(clock.now(), event, &mut actions);
-                self.node.telemetry.zk_migration.send_replace(Some(self.driver.status()));
+                self.node.telemetry.zk_migration.replace(Some(self.driver.status()));
                 actions.drain(..).for_each(|action| self.execute(action));
             }
         }
