@@ -78,10 +78,16 @@ pub fn find_in_kafka(name: &str) -> Option<&'static Setting> {
 /// Like [`find_in_kafka`], but the name may have a prefix for a listener (`listener.name.NAME.`) and a SASL mechanism.
 pub fn find_prefixed(name: &str) -> Option<&'static Setting> {
     find_in_kafka(name).or_else(|| {
-        let rest = name.strip_prefix("listener.name.")?;
+        let rest = end_of(name.strip_prefix("listener.name.")?);
         let dots = rest.match_indices('.').map(|(at, _)| at + 1);
         dots.filter_map(|at| find_in_kafka(rest.get(at..)?)).next()
     })
+}
+
+/// The end of a name that has room for a dot and the longest setting. A client's name may have thousands of dots before it.
+fn end_of(name: &str) -> &str {
+    const BYTES_MAX: usize = 128;
+    name.split_at(name.floor_char_boundary(name.len().saturating_sub(BYTES_MAX))).1
 }
 
 /// The setting with this name in [`TOPIC`], [`GROUP`] or [`CLIENT_METRICS`].
@@ -240,6 +246,18 @@ mod tests {
         let names = TOPIC.iter().flat_map(|it| it.synonyms).map(|(name, _)| *name);
         for name in names.chain(GROUP.iter().filter_map(|it| group_synonym(it.name))) {
             assert!(find_in_kafka(name).is_some(), "{name}");
+        }
+    }
+
+    #[test]
+    fn long_prefix_costs_few_lookups() {
+        let prefix = format!("listener.name.{}", "ü.".repeat(10_000));
+        assert!(end_of(&prefix).matches('.').count() < 100);
+        for it in nodes().filter(|it| find_in_kafka(it.name).is_some()) {
+            assert_eq!(
+                find_prefixed(&format!("{prefix}{}", it.name)).map(|it| it.name),
+                Some(it.name)
+            );
         }
     }
 
