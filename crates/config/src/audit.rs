@@ -11,7 +11,7 @@ pub struct AuditConfig {
     pub enabled: bool,
     /// `quorate.audit.dir`; `None` means the directory of the metadata log.
     pub dir: Option<PathBuf>,
-    /// `quorate.audit.file.bytes`.
+    /// `quorate.audit.file.bytes`, but at most half of the total. Otherwise the room for a new file would take all closed ones.
     pub file_bytes: u64,
     /// `quorate.audit.file.ms`.
     pub file_age: Duration,
@@ -24,12 +24,18 @@ pub struct AuditConfig {
 }
 
 pub(super) fn read_audit(v: &mut Values<'_>) -> AuditConfig {
+    let dir = v.present("quorate.audit.dir").map(|property| PathBuf::from(&property.value));
+    if dir.iter().flatten().any(|it| it == "__cluster_metadata-0") {
+        let why = "Kafka cannot start with other files in __cluster_metadata-0, and repairs move that folder away. Choose another one";
+        v.wrong_named("quorate.audit.dir", why);
+    }
+    let total_bytes: u64 = v.number("quorate.audit.total.bytes");
     AuditConfig {
         enabled: v.boolean("quorate.audit.enable"),
-        dir: v.present("quorate.audit.dir").map(|property| PathBuf::from(&property.value)),
-        file_bytes: v.number("quorate.audit.file.bytes"),
+        dir,
+        file_bytes: (total_bytes / 2).min(v.number("quorate.audit.file.bytes")),
         file_age: v.millis("quorate.audit.file.ms"),
-        total_bytes: v.number("quorate.audit.total.bytes"),
+        total_bytes,
         min_free_bytes: v.number("quorate.audit.min.free.bytes"),
         routine: v.boolean("quorate.audit.broker.requests"),
     }

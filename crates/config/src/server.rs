@@ -300,7 +300,7 @@ impl ServerConfig {
         check_own_user(v, authorizer.as_ref(), &security.outgoing);
         let network = read_network(v);
         crate::minimums::check(v, &quorum, &controller, &network);
-        let http = read_http(v);
+        let http = read_http(v, &listeners);
         if let Some(listener) = http.as_ref().filter(|it| it.name == HTTPS) {
             let tls = read_listener_with(v, properties, &listener.name, Protocol::Ssl);
             security.listeners.insert(listener.name.clone(), tls);
@@ -520,7 +520,7 @@ fn read_overrides(v: &mut Values<'_>) -> BTreeMap<IpAddr, usize> {
     overrides
 }
 
-fn read_http(v: &mut Values<'_>) -> Option<Listener> {
+fn read_http(v: &mut Values<'_>, others: &[Listener]) -> Option<Listener> {
     let property = v.present("quorate.http.listener")?;
     let text = property.value.trim();
     let listener = match text.contains("://") {
@@ -530,6 +530,14 @@ fn read_http(v: &mut Values<'_>) -> Option<Listener> {
     let listener = listener.filter(|it| ["HTTP", HTTPS].contains(&it.name.as_str()));
     if listener.is_none() {
         v.wrong(property, "expected host:port or https://host:port, for example 127.0.0.1:9644");
+    }
+    // The name selects the settings of TLS and SASL.
+    if let Some(other) = others.iter().find(|it| listener.iter().any(|own| own.name == it.name)) {
+        let why = format!(
+            "this listener has the name {}, and so has one in `listeners`. Rename that one",
+            other.name
+        );
+        v.wrong(property, &why);
     }
     listener
 }
@@ -549,13 +557,27 @@ fn read_dialects(v: &mut Values<'_>) -> Vec<Dialect> {
     dialects
 }
 
+/// Kafka ignores such a setting, even if it should make clients log in.
+fn has_capital_listener(key: &str) -> bool {
+    let listener = key.strip_prefix("listener.name.").and_then(|it| it.split('.').next());
+    listener.is_some_and(|it| it.contains(char::is_uppercase))
+}
+
 fn unknown_names(properties: &Properties) -> Vec<String> {
-    let unknown = properties
-        .iter()
-        .filter(|p| !table::is_known(&p.key) || table::meant_for_listener(&p.key).is_some());
+    let unknown = properties.iter().filter(|p| {
+        !table::is_known(&p.key)
+            || table::meant_for_listener(&p.key).is_some()
+            || has_capital_listener(&p.key)
+    });
     let describe = |p: &Property| {
         let meant = table::meant(&p.key).or_else(|| table::meant_for_listener(&p.key));
-        let hint = meant.map(|it| format!("; did you mean {it}?")).unwrap_or_default();
+        let hint = match meant {
+            Some(it) => format!("; did you mean {it}?"),
+            None if has_capital_listener(&p.key) => {
+                "; write the listener's name in lower case".to_owned()
+            }
+            None => String::new(),
+        };
         format!("{} ({}{hint})", p.shown_key(meant.is_some()), p.source)
     };
     unknown.map(describe).collect()

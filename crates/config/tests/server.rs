@@ -120,6 +120,16 @@ fn each_error_names_its_setting() {
         ("process.roles=broker,controller", "process.roles", "Combined mode"),
         ("process.roles=", "process.roles", "missing"),
         ("node.id=-1", "node.id", "from 0"),
+        (
+            "quorate.audit.dir=/data/c1/__cluster_metadata-0/a",
+            "quorate.audit.dir",
+            "Kafka cannot start",
+        ),
+        (
+            "listener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT\nsasl.enabled.mechanisms=PLAIN\nconnections.max.reauth.ms=10",
+            "connections.max.reauth.ms",
+            "at least 100",
+        ),
         ("node.id=", "node.id", "whole number"),
         ("listeners=CONTROLLER//h", "listeners", "NAME://host:port"),
         ("listeners=", "listeners", "missing"),
@@ -426,5 +436,29 @@ fn controllers_cannot_use_a_delegation_token() {
     assert!(load_with(&format!("{lines};")).is_ok());
     assert!(
         load_with(&format!("{lines} tokenauth=true;")).unwrap_err().contains("remove tokenauth")
+    );
+}
+
+#[test]
+fn http_listener_shares_no_name_with_another_one() {
+    for (name, scheme) in [("HTTPS", "https://"), ("HTTP", "")] {
+        let error = load_with(&format!(
+            "listeners={name}://127.0.0.1:9093\ncontroller.listener.names={name}\nquorate.http.listener={scheme}127.0.0.1:9644\n"
+        ));
+        assert!(error.unwrap_err().contains(&format!("has the name {name}, and so has one")));
+    }
+}
+
+#[test]
+fn small_audit_has_room_for_a_closed_file() {
+    assert_eq!(load_with("quorate.audit.total.bytes=50000").unwrap().audit.file_bytes, 25_000);
+}
+
+#[test]
+fn prefix_in_capitals_is_reported() {
+    let unknown = load_with("listener.name.CONTROLLER.ssl.client.auth=required").unwrap().unknown;
+    assert!(
+        unknown.concat().contains("ssl.client.auth (") && unknown.concat().contains("lower case"),
+        "{unknown:?}"
     );
 }

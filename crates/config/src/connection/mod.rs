@@ -323,6 +323,12 @@ impl MechanismSettings {
         let max_reauth = number("connections.max.reauth.ms", 0);
         let refresh = number("sasl.oauthbearer.jwks.endpoint.refresh.ms", 3_600_000);
         let clock_skew_seconds = number("sasl.oauthbearer.clock.skew.seconds", 30);
+        if (1..REAUTH_MS_MIN).contains(&max_reauth) {
+            let why = format!(
+                "each session would end before its first request. The value is in milliseconds: use 0, or at least {REAUTH_MS_MIN}"
+            );
+            wrong("connections.max.reauth.ms", why);
+        }
         let text = |key: &str| own(key).filter(|text| !text.is_empty());
         let option = |name: &str| jaas.as_ref().and_then(|jaas| jaas.option(name)).cloned();
         let shown = |secret: Secret| secret.reveal().to_owned();
@@ -357,6 +363,7 @@ impl MechanismSettings {
     }
 }
 
+const REAUTH_MS_MIN: i64 = 100;
 const NO_JAVA: &str = "expected nothing: Quorate cannot run Java classes";
 
 /// Kafka's own callback handlers are allowed, because Quorate does the same.
