@@ -129,10 +129,16 @@ pub fn clean_unless_read(
         let of_log = log.reader().size_bytes_from(keep_from.map_or(0, |it| it.offset));
         let is_nearly_full = bytes + of_log + reserve > space;
         let next_age_ms = snapshots.open(next).ok().map(age);
-        let is_recent = |min_ms| next_age_ms.is_some_and(|it| it < min_ms);
+        // A wrong clock may have dated it years ahead. It is at least as old as any later one.
+        let mut later_ages = own.clone().skip(1).filter_map(|id| snapshots.open(id).ok().map(age));
+        let next_age_ms = next_age_ms.map(|it| match it {
+            ..0 => later_ages.find(|it| *it >= 0).unwrap_or(it),
+            _ => it,
+        });
+        let is_recent = |ms| next_age_ms.is_some_and(|it| it < ms);
         let old_bytes = size_of(old);
         let is_needed = retention.min_ms.is_some_and(is_recent)
-            || in_use.contains(&old) && next_age_ms.is_some_and(|it| it < download_ms(old_bytes));
+            || in_use.contains(&old) && is_recent(download_ms(old_bytes));
         if is_needed && !is_nearly_full {
             break;
         }

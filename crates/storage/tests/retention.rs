@@ -103,6 +103,25 @@ fn recent_records_outlast_the_limit_of_the_size() {
 }
 
 #[test]
+fn snapshot_from_the_future_does_not_stop_the_cleanup() {
+    const NOW_MS: i64 = 4_000_000_000_000;
+    let mut dir = open(&load_fixture("4.3.0/controller-1"), 1).unwrap();
+    let OffsetAndEpoch { offset: first, epoch } = dir.log_end;
+    let ids = [(0, 2 * NOW_MS), (1, NOW_MS - 1_000), (2, NOW_MS)].map(|(nth, at_ms)| {
+        dir.log.append(&encode_data_batch(first + nth, epoch, 0, &["x"]), 0).unwrap();
+        let id = OffsetAndEpoch { offset: dir.log.sync().unwrap(), epoch };
+        let writer =
+            dir.snapshots.create(id, at_ms, at_ms, &SnapshotVoters::Static, &mut Prng::new(1));
+        writer.unwrap().finish().unwrap();
+        id
+    });
+    let retention =
+        Retention { max_bytes: Some(1), max_ms: None, min_ms: Some(1_000), free_bytes: None };
+    clean(&mut dir.log, &dir.snapshots, retention, ids[2].offset, NOW_MS).unwrap();
+    assert_eq!(dir.snapshots.list().unwrap(), ids[1..]);
+}
+
+#[test]
 fn short_age_of_segments_does_not_use_up_the_files() {
     let (disk, dir): (Arc<dyn Disk>, _) = (Arc::new(MemDisk::new()), Path::new("/log"));
     disk.create_dir_all(dir).unwrap();
