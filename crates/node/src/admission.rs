@@ -7,7 +7,9 @@
 use crate::action::LogLevel;
 use crate::node::Node;
 use quorate_base::{NodeId, Time};
-use quorate_controller::{Action as ControllerAction, RequestContext, is_from_controller};
+use quorate_controller::{
+    Action as ControllerAction, RequestContext, anonymous_warning, is_from_controller,
+};
 use quorate_metadata::Listener;
 use quorate_protocol::messages::{AddRaftVoterRequest, AddRaftVoterResponse};
 use quorate_protocol::{AnyResponse, ControllerRequest, ErrorCode};
@@ -34,8 +36,10 @@ impl Node {
         self.warned_of_denial = Some(now);
         let message = format!(
             "this node has no leader, and has denied an election request of {} from {}. It may have missed the ACL for that user. If \
-             that is a controller, add its user to super.users of this node, and restart it",
-            context.principal, context.client_address
+             that is a controller, add its user to super.users of this node and restart it{}",
+            context.principal,
+            context.client_address,
+            anonymous_warning(&context.principal)
         );
         self.from_controller.push_back(ControllerAction::Log { level: LogLevel::Warn, message });
     }

@@ -141,7 +141,8 @@ impl FirstFetches {
             if end > written && !wanted.lacks_log {
                 let message = format!(
                     "broker {id} has truncated its metadata log, and no current snapshot could be written for it. If the quorum was \
-                     recovered or runs on old copies, stop that broker and move its __cluster_metadata-0 away"
+                     recovered or runs on old copies, stop that broker, move its __cluster_metadata-0 away, and run \
+                     `quorate check-broker` before you start it"
                 );
                 out.push(Action::Log { level: LogLevel::Warn, message });
             } else if end > written {
@@ -226,24 +227,28 @@ impl Node {
         }
     }
 
-    /// `None` if the fetch is anonymous, or if raft will refuse it.
-    fn fetcher(&self, fetch: &FetchRequest) -> Option<Fetcher> {
+    /// Who fetches, and where its log ends. `None` if the fetch is anonymous, or if raft will refuse it.
+    pub(crate) fn fetch_for_this_leader<'a>(
+        &self,
+        fetch: &'a FetchRequest,
+    ) -> Option<(ReplicaKey, OffsetAndEpoch, &'a FetchPartition)> {
         let (id, own_cluster) = (fetch.fetching_replica(), &self.config.raft.cluster_id);
         let is_ours = fetch.cluster_id.as_ref().is_none_or(|it| it.as_str() == own_cluster);
         let at = fetch.topics.first()?.partitions.first()?;
         let is_valid = id.0 >= 0 && at.fetch_offset >= 0 && at.last_fetched_epoch >= 0;
         let is_for_leader = self.raft.is_leader() && at.current_leader_epoch == self.raft.epoch();
-        (is_ours && is_valid && is_for_leader).then(|| {
-            let directory_id = Some(at.replica_directory_id).filter(|it| !it.is_zero());
-            let key = ReplicaKey { id, directory_id };
-            let end = OffsetAndEpoch { offset: at.fetch_offset, epoch: at.last_fetched_epoch };
-            let is_starting = self.is_starting(id, at);
-            let starts_at = is_starting.then(|| self.raft.fetch_position(Some(key), end));
-            let may_skip_log = !self.raft.names_voter(fetch)
-                && (at.high_watermark < 0
-                    || is_starting && self.raft.was_recovered_since(end.epoch));
-            Fetcher { key, end, starts_at, may_skip_log }
-        })
+        let directory_id = Some(at.replica_directory_id).filter(|it| !it.is_zero());
+        let end = OffsetAndEpoch { offset: at.fetch_offset, epoch: at.last_fetched_epoch };
+        (is_ours && is_valid && is_for_leader).then_some((ReplicaKey { id, directory_id }, end, at))
+    }
+
+    fn fetcher(&self, fetch: &FetchRequest) -> Option<Fetcher> {
+        let (key, end, at) = self.fetch_for_this_leader(fetch)?;
+        let is_starting = self.is_starting(key.id, at);
+        let starts_at = is_starting.then(|| self.raft.fetch_position(Some(key), end));
+        let may_skip_log = !self.raft.names_voter(fetch)
+            && (at.high_watermark < 0 || is_starting && self.raft.was_recovered_since(end.epoch));
+        Some(Fetcher { key, end, starts_at, may_skip_log })
     }
 
     /// Whether a broker may have published no metadata yet. Those before Kafka 4.1 do not send their high watermark, which then reads as
@@ -289,10 +294,11 @@ impl Node {
             is_active && brokers.entry(id).or_insert(wanted).snapshot_end.is_none()
         };
         let free = Vec::from_iter(held.extract_if(.., is_free));
-        for (token, _) in
+        for (token, Held { context, .. }) in
             held.extract_if(.., |_, it| it.voter_waits_until.is_some_and(|it| it <= now.time))
         {
-            let response = self.raft.empty_fetch_response().into();
+            let response =
+                self.raft.empty_fetch_response(&context.listener, context.api_version).into();
             out.push(Action::Respond { token, response });
         }
         self.first_fetches.held = held;

@@ -41,7 +41,7 @@ pub struct Node {
     pub(crate) registration: Registration,
     pub(crate) forwarded: ForwardedChanges,
     pub(crate) first_fetches: FirstFetches,
-    /// The fenced brokers that have loaded metadata which this quorum has lost.
+    /// The brokers that have shown this leader metadata which the quorum has lost.
     pub(crate) lost_metadata: BTreeMap<NodeId, LostMetadata>,
     /// The logins with which other voters fetched from this node, which may differ from this node's own, and their addresses.
     pub(crate) voter_users: Arc<BTreeMap<NodeId, (OwnLogin, std::net::IpAddr)>>,
@@ -320,7 +320,7 @@ impl Node {
     ) {
         // Peers send ApiVersions to each other, but the response is about the whole node.
         if handler(&request) != Handler::Raft {
-            self.check_for_lost_metadata(now.time, &context, &mut request);
+            self.check_heartbeat_for_lost_metadata(now.time, &context, &mut request);
             self.note_forwarded_change(token, &context, &request);
             // A standby may still take this node for its leader from before the recovery.
             let may_be_use = self.raft.is_unused()
@@ -339,6 +339,7 @@ impl Node {
         }
         let request = match request {
             ControllerRequest::Fetch(fetch) => {
+                self.check_fetch_for_lost_metadata(now.time, &fetch);
                 self.hold_first_fetch(now.time, token, &context, fetch).map(Into::into)
             }
             other => Some(other),
@@ -530,6 +531,8 @@ impl Node {
     pub(crate) fn lost_leadership(&mut self, now: Now, epoch: Epoch, out: &mut Vec<Action>) {
         let leading = self.leading.take().expect("only a leader loses leadership");
         assert_eq!(leading.epoch, epoch, "leadership ends in the epoch in which it began");
+        // It may have been deposed before, and would miss a repair from now on.
+        self.lost_metadata.clear();
         if leading.active {
             #[cfg(feature = "mutants")]
             let stale = self.stale_image(now);

@@ -27,9 +27,13 @@ impl Test {
     }
 
     fn fetch(&mut self) {
+        self.fetch_from(self.end(), Offset::MAX);
+    }
+
+    fn fetch_from(&mut self, offset: Offset, high_watermark: Offset) {
         let epoch = self.driver.node.status().epoch;
-        let request = fetch(BROKER, self.end(), epoch, epoch, Offset::MAX);
-        self.driver.ask(17, FetchRequest { max_wait_ms: 0, ..request });
+        let request = fetch(BROKER, offset, epoch, epoch, high_watermark);
+        self.driver.send(18, FetchRequest { max_wait_ms: 0, ..request });
     }
 
     /// Whether the broker may go on with its start after a heartbeat with that offset.
@@ -71,4 +75,25 @@ fn broker_starts_after_it_has_replaced_the_lost_metadata() {
 #[test]
 fn client_without_a_log_may_name_any_offset() {
     assert!(Test::start().may_start(Offset::MAX));
+}
+
+/// An old copy leads the same epoch again. The broker exits before its first heartbeat, until the log has reached its snapshot.
+#[test]
+fn broker_of_a_repeated_epoch_stays_fenced_until_its_log_is_empty() {
+    let mut it = Test::start();
+    it.fetch_from(it.end() + 5, -1);
+    it.driver.ask(7, create_topic("t", 20, 1));
+    it.driver.pass(Duration::from_secs(10));
+    it.fetch();
+    assert_eq!(it.driver.incidents.len(), 1, "it needs no heartbeat");
+    assert!(!it.may_start(it.end() - 1));
+    it.fetch_from(0, -1);
+    assert!(it.may_start(it.end() - 1));
+}
+
+#[test]
+fn uncommitted_records_of_a_repeated_epoch_do_no_harm() {
+    let mut it = Test::start();
+    it.fetch_from(it.end() + 5, it.end());
+    assert!(it.may_start(it.end() - 1));
 }

@@ -4,7 +4,7 @@ use crate::handler::AsLeader;
 use crate::log_view::FetchPosition;
 use crate::pass::Pass;
 use crate::raft::{Cx, Raft};
-use crate::responses::{TOPIC, respond};
+use crate::responses::{NamedLeader, TOPIC, respond};
 use crate::uncounted::{lacks_pass, voter_without_pass};
 use crate::voter_set::known_directory;
 use crate::{Action, LogRead, RequestId};
@@ -242,8 +242,9 @@ impl AsLeader<'_> {
         if is_far_ahead && self.is_leader() && !self.voters().contains(replica) {
             let why = format!(
                 "node {} cannot follow this quorum: its log ends at offset {offset} in epoch {epoch}, far after this one. It has \
-                 probably followed another recovery or restore. If this quorum is the right one, stop that node, move its \
-                 __cluster_metadata-0 away, and start it",
+                 probably followed another recovery or restore. If this quorum is the right one, stop that node. A broker can lose records if it \
+                 only gets this quorum's metadata: follow \"Brokers have run with the wrong quorum\" in docs/guide/recover.md. For a \
+                 controller, run `quorate quorum replace-controller`",
                 replica.id
             );
             self.warn_once_a_minute(cx, replica.id, why);
@@ -285,11 +286,6 @@ impl AsLeader<'_> {
             high_watermark: self.high_watermark_for_responses().unwrap_or(-1),
             log_start_offset: self.log.start(),
             last_stable_offset: -1,
-            current_leader: LeaderIdAndEpoch {
-                leader_id: NodeId::or_minus_one(leader.id),
-                leader_epoch: leader.epoch,
-                ..Default::default()
-            },
             // Empty, not null: some clients fail on null.
             records: Some(bytes::Bytes::new()),
             unknown_tags: self.passes.recognize(requested.replica.map(|it| it.id), requested.pass),
@@ -335,15 +331,7 @@ impl AsLeader<'_> {
         if let Some(replica) = requested.replica {
             self.note_told_committed(replica, partition.high_watermark);
         }
-        let node_endpoints =
-            leader.endpoint.filter(|_| requested.version >= 17).map(|(host, port)| NodeEndpoint {
-                node_id: NodeId::or_minus_one(leader.id),
-                host,
-                port: i32::from(port),
-                ..Default::default()
-            });
-        let node_endpoints = node_endpoints.into_iter().collect();
-        let response = FetchResponse { node_endpoints, ..response_with(partition) };
+        let response = response_with(partition, leader, requested.version);
         match read {
             Some(read) => cx.push(Action::RespondFetch { token, response, read }),
             None => respond(cx, token, AnyResponse::Fetch(response)),
@@ -425,15 +413,14 @@ impl Raft {
     }
 
     /// This leader's response without records and without a high watermark. It tells a replica only that the leader is alive.
-    pub fn empty_fetch_response(&self) -> FetchResponse {
-        let (leader_id, leader_epoch) = (self.config.node_id.0, self.epoch);
-        response_with(PartitionData {
+    pub fn empty_fetch_response(&self, listener: &str, version: i16) -> FetchResponse {
+        let partition = PartitionData {
             high_watermark: -1,
             log_start_offset: self.log.start(),
-            current_leader: LeaderIdAndEpoch { leader_id, leader_epoch, ..Default::default() },
             records: Some(bytes::Bytes::new()),
             ..Default::default()
-        })
+        };
+        response_with(partition, self.leader_in(self.epoch, listener), version)
     }
 
     /// Whether this fetch names a voter: by its id, and by its directory if it has one. This proves nothing about the sender.
@@ -454,14 +441,20 @@ impl Raft {
     }
 }
 
-fn response_with(partition: PartitionData) -> FetchResponse {
+fn response_with(mut partition: PartitionData, leader: NamedLeader, version: i16) -> FetchResponse {
+    let node_id = NodeId::or_minus_one(leader.id);
+    partition.current_leader =
+        LeaderIdAndEpoch { leader_id: node_id, leader_epoch: leader.epoch, ..Default::default() };
+    let endpoint =
+        |(host, port)| NodeEndpoint { node_id, host, port: i32::from(port), ..Default::default() };
+    let node_endpoints = Vec::from_iter(leader.endpoint.filter(|_| version >= 17).map(endpoint));
     let topic = FetchableTopicResponse {
         topic: TOPIC.into(),
         topic_id: Uuid::METADATA_TOPIC,
         partitions: vec![partition],
         ..Default::default()
     };
-    FetchResponse { responses: vec![topic], ..Default::default() }
+    FetchResponse { responses: vec![topic], node_endpoints, ..Default::default() }
 }
 
 fn only_partition(request: &FetchRequest) -> Option<&FetchPartition> {

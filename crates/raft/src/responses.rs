@@ -43,7 +43,7 @@ impl Raft {
         }
     }
 
-    fn leader_in(&self, epoch: Epoch, listener: &str) -> NamedLeader {
+    pub(crate) fn leader_in(&self, epoch: Epoch, listener: &str) -> NamedLeader {
         let leader = self.known_leader().filter(|_| epoch == self.epoch);
         let endpoint = leader.and_then(|id| {
             let (host, port) = self.endpoint_for(id, listener)?;

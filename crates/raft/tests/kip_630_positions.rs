@@ -164,5 +164,6 @@ fn leader_names_a_broker_of_another_restore() {
         let request = PeerRequest::Fetch(fetch_by(key(77), epoch, offset, epoch));
         let said = warnings(&leading(0, &[(2, 0)], 9, &[]).ask(18, request));
         assert_eq!(said.contains("node 77 cannot follow"), expected, "{said}");
+        assert_eq!(said.contains("Brokers have run with the wrong quorum"), expected, "{said}");
     }
 }

@@ -100,8 +100,13 @@ fn broker_with_a_voters_id_gets_a_current_snapshot() {
         assert!(pair.writes_snapshot());
         pair.pass(Duration::from_millis(200));
         pair.step(Event::Timeout);
-        let empty = pair.node.raft().empty_fetch_response().into();
-        assert_eq!(pair.response(token), is_voter.then_some(&empty), "a voter must not time out");
+        let empty = pair.node.raft().empty_fetch_response("CONTROLLER", 18);
+        assert_eq!(empty.node_endpoints.len(), 1);
+        assert_eq!(
+            pair.response(token),
+            is_voter.then_some(&empty.into()),
+            "a voter must not time out"
+        );
         let token = pair.ask(18, request.into());
         pair.step(Event::SnapshotWritten { id, size_bytes: 1 });
         let Some(AnyResponse::Fetch(response)) = pair.response(token) else { panic!("it waits") };
@@ -196,6 +201,12 @@ fn voter_without_a_leader_names_the_user_whose_election_it_denies() {
         pair.actions.iter().filter(names).count()
     };
     assert_eq!([warnings(), warnings()], [1, 0]);
+
+    pair.pass(Duration::from_secs(60));
+    let context =
+        RequestContext { principal: Principal::anonymous(), ..RequestContext::internal(1) };
+    pair.ask_as(context, ControllerRequest::Vote(VoteRequest::default()));
+    assert!(format!("{:?}", pair.actions).contains("only if everybody who can reach the listener"));
 }
 
 #[test]
