@@ -8,8 +8,8 @@ use std::process::Command;
 /// The library of `cargo xtask slow-syncs`.
 const SLOW_SYNCS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../xtask/src/slow_syncs.c");
 
-/// Starts controller 2 with these settings, and waits for its first save of a commit.
-fn slow_observer(leader: &Running, settings: &str) -> (Node, Server) {
+/// Starts a formatted controller on a slow disk.
+fn start_slow(node: &Node) -> Server {
     let home = tempfile::tempdir().unwrap();
     let library = home.path().join("slow.so");
     let mut compile = Command::new("cc");
@@ -19,13 +19,18 @@ fn slow_observer(leader: &Running, settings: &str) -> (Node, Server) {
     assert!(compile.status().unwrap().success());
 
     let listener = format!("listeners=CONTROLLER://127.0.0.1:{}", free_ports(1)[0]);
-    let settings = format!("controller.quorum.bootstrap.servers={}\n{settings}", leader.address);
-    let node = Node::new(2, &settings).formatted(&["--no-initial-controllers"]);
     let text = std::fs::read_to_string(node.file()).unwrap();
     std::fs::write(node.file(), format!("{text}\n{listener}\n")).unwrap();
     let preload = format!("LD_PRELOAD={}", library.display());
     let script = format!("exec \"$0\" \"$@\" --override {listener}");
-    let server = node.start_through(&["env", &preload, "sh", "-c", &script]);
+    node.spawn_through(&["env", &preload, "sh", "-c", &script])
+}
+
+/// Starts controller 2 with these settings, and waits for its first save of a commit.
+fn slow_observer(leader: &Running, settings: &str) -> (Node, Server) {
+    let settings = format!("controller.quorum.bootstrap.servers={}\n{settings}", leader.address);
+    let node = Node::new(2, &settings).formatted(&["--no-initial-controllers"]);
+    let server = start_slow(&node);
     wait_for("it has saved a commit", || {
         let mark = std::fs::read_to_string(node.dir().join("quorate.committed")).ok();
         mark.filter(|it| it.contains("voters"))
@@ -80,4 +85,19 @@ fn slow_disk_is_not_added_next_to_a_voter_that_is_down() {
     let (node, _server) = slow_observer(&leader, "");
     let line = ["quorum", "-b", &leader.address, "add-controller", "--dry-run", "-c", &node.file()];
     wait_for("it is refused", || quorate(&line).err.contains("to save a small file").then_some(()));
+}
+
+/// The two other voters are a majority without it.
+#[test]
+fn slow_disk_warns_and_replaces_one_of_three_voters() {
+    let leader = running::alone(&[]);
+    let (second, _third) = (crate::quorum::added(&leader, 2), crate::quorum::added(&leader, 3));
+    drop(second.stop());
+    let (node, mut server) = slow_observer(&leader, "");
+    let warning = "ms to save a small file";
+    let log = server.log_until(|it| it.contains(warning));
+    assert!(log.contains(warning), "{log}");
+    let line = ["quorum", "-b", &leader.address, "replace-controller", "--timeout-ms", "90000"];
+    let answer = quorate(&[&line[..], &["-c", &node.file()]].concat());
+    assert_eq!(answer.exit_code, 0, "{answer:?}");
 }

@@ -392,6 +392,18 @@ mod tests {
     }
 
     #[test]
+    fn risk_depends_on_the_voters_that_are_caught_up() {
+        for (down, risk) in
+            [(1, "can tolerate 1 more"), (2, "next failure stops"), (3, "No majority")]
+        {
+            let voters = [1, 2, 3, 4, 5].map(|id| (NodeId(id), (id + down <= 5).then_some(0)));
+            let mut health = Health::default();
+            health.check_voters(&crate::quorum::tests::quorum(&voters), &Known::new());
+            assert!(health.problems[0].contains(risk), "{health:?}");
+        }
+    }
+
+    #[test]
     fn failed_requests_hide_no_election() {
         let (request, mut health) = (ReportedIncident::default(), Health::default());
         health.add_elections(NodeId(1), &[1, 3, 3, 3].map(|id| (NodeId(id), &request)));

@@ -200,10 +200,15 @@ impl Node {
 
     /// Starts a server with another command, such as `nohup`.
     pub fn start_through(&self, words: &[&str]) -> Server {
+        self.spawn_through(words).await_line(self.id)
+    }
+
+    /// The same for a server that may never print its ready line.
+    pub fn spawn_through(&self, words: &[&str]) -> Server {
         let mut command = Command::new(words[0]);
         command.args(&words[1..]).arg(binary().get_program()).args(self.server_args());
         let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
-        Server { child: child.expect("it runs"), ready: String::new() }.await_line(self.id)
+        Server { child: child.expect("it runs"), ready: String::new() }
     }
 
     /// Starts a server that may never print its ready line.
