@@ -156,7 +156,8 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
         outln!(
             "\nWARNING: the backup's epoch is ahead of this machine's clock. Either the clock is behind, or recoveries or a hostile request \
              have raised the epoch. So two restores of this backup may get the same epoch. If \
-             brokers have followed an earlier one, stop them, and move their __cluster_metadata-0 away. Otherwise they keep its metadata."
+             brokers have followed an earlier one, stop them, move their __cluster_metadata-0 away, and run `quorate check-broker`. Otherwise \
+             they keep its metadata."
         );
     }
     if let Some(fault) = &restored.clock_fault {

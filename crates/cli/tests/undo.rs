@@ -393,7 +393,9 @@ fn setting_of_a_broker_needs_its_check() {
         refused.exit_code == 1 && refused.err.contains("only a broker can check"),
         "{refused:?}"
     );
-    assert_eq!(world.undo(&[&offsets, "--execute", "--without-broker"]).exit_code, 0);
+    world
+        .undo(&[&offsets, "--execute", "--without-broker"])
+        .assert_out(0, r#"BROKER "12" has no other dynamic setting"#);
 }
 
 #[test]

@@ -225,7 +225,17 @@ pub fn done_text(plan: &Plan, done: &RecoveryResult) -> String {
     out
 }
 
-const NEW_BACKUP: &str = "If you run `quorate backup`, give it a new directory.";
+/// After a loss, Kafka's broker does not forget all of its longer log.
+fn brokers_step(may_lose: bool) -> String {
+    let step = match may_lose {
+        false => "Restart the brokers.",
+        true => {
+            "On each broker, move __cluster_metadata-0 away, unless that is a voter's log. With it, a broker may keep lost settings, or not \
+             find a controller that you add. Run `quorate check-broker` there, and follow it and its warnings. Then start the brokers."
+        }
+    };
+    format!("{step} If you run `quorate backup`, give it a new directory.")
+}
 
 fn write_done(out: &mut String, plan: &Plan, done: &RecoveryResult) -> std::fmt::Result {
     writeln!(out, "\nDone.")?;
@@ -285,8 +295,7 @@ fn write_done(out: &mut String, plan: &Plan, done: &RecoveryResult) -> std::fmt:
     if !plan.may_lose.is_empty() {
         writeln!(
             out,
-            "  A broker that knew more than this log stays fenced, or stops with a message about truncation: stop it, \
-             remove its __cluster_metadata-0, start it; it reads the metadata again.\n  If this undoes a restore or a recovery, brokers \
+            "  If this undoes a restore or a recovery, brokers \
              may have renamed the directories of topics to *-stray. Put them back first with `quorate check-broker`, or those topics return empty. \
              See \"Brokers have run with the wrong quorum\" in docs/guide/recover.md."
         )?;
@@ -303,8 +312,9 @@ fn next_steps(plan: &Plan, removed: &[String]) -> Vec<String> {
         true => format!("Start node {id}: it leads alone."),
         false => format!("Start node {id} and the other voters: {}.", others.join(", ")),
     };
+    let brokers = brokers_step(!plan.may_lose.is_empty());
     let NewVoters::Dynamic { voters, .. } = &plan.new_voters else {
-        return static_steps(&ids, &start, removed);
+        return static_steps(&ids, &format!("{start} {brokers}"), removed);
     };
     let addresses = voters.iter().flat_map(|voter| {
         let at = voter.endpoints.first()?;
@@ -329,7 +339,7 @@ fn next_steps(plan: &Plan, removed: &[String]) -> Vec<String> {
         ));
     }
     steps.push(format!("{start} `quorate quorum --bootstrap {list} status` shows the quorum."));
-    steps.push(format!("Restart the brokers. {NEW_BACKUP}"));
+    steps.push(brokers);
     if !removed.is_empty() {
         steps.push(format!(
             "For node {}: `quorate quorum replace-controller --config FILE` on its machine.",
@@ -351,7 +361,7 @@ fn static_steps(ids: &[NodeId], start: &str, removed: &[String]) -> Vec<String> 
     let list = list.join(",");
     let mut steps = vec![
         format!("On every controller and broker: controller.quorum.voters={list}"),
-        format!("{start} Then restart the brokers. {NEW_BACKUP}"),
+        start.to_owned(),
     ];
     let mut voters = list;
     for id in removed {
@@ -369,6 +379,17 @@ fn static_steps(ids: &[NodeId], start: &str, removed: &[String]) -> Vec<String> 
         steps.push("Set the last list on the brokers, and restart them.".to_owned());
     }
     steps
+}
+
+#[cfg(test)]
+#[test]
+fn brokers_drop_their_metadata_log_after_a_loss() {
+    let step = brokers_step(true);
+    assert!(
+        step.contains("move __cluster_metadata-0 away") && step.contains("check-broker"),
+        "{step}"
+    );
+    assert!(brokers_step(false).starts_with("Restart the brokers."));
 }
 
 #[cfg(test)]

@@ -126,6 +126,13 @@ fn warnings(it: &Consequences) -> String {
                 the brokers' directories. They have the newer metadata, and delete it when they start with a restored quorum\n";
     }
     out += &crate::stale_brokers::unclean(&it.unclean_topics);
+    if !it.kept_by_brokers.is_empty() {
+        out += &format!(
+            "WARNING: brokers of Kafka 4 KEEP the newer settings of {}, also a retention that deletes records. They read them from \
+             their own snapshot. Move __cluster_metadata-0 away, and follow `quorate check-broker` and its warnings, before you start them\n",
+            it.kept_by_brokers.join(", ")
+        );
+    }
     if !it.deleting_settings.is_empty() {
         // All are shown: each one may cost records.
         out += &format!(

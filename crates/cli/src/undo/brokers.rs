@@ -5,7 +5,7 @@ use crate::failure::Failure;
 use crate::quorum::questions::{self, at_once};
 use quorate_base::NodeId;
 use quorate_client::{Connection, Quorum, host_port};
-use quorate_metadata::{Broker, ConfigResourceKind, Image};
+use quorate_metadata::{Broker, ConfigResource, ConfigResourceKind, Image};
 use quorate_protocol::AnyRequest;
 use quorate_protocol::messages::IncrementalAlterConfigsRequest;
 use quorate_protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
@@ -29,6 +29,27 @@ pub fn check(request: &AnyRequest, image: &Image, quorum: &Quorum) -> Result<(),
         super::send(&mut connection, &check.into(), "Nothing was changed")?;
     }
     Ok(())
+}
+
+/// A warning for each broker, or the default of all, whose last dynamic setting this request deletes.
+pub fn warnings(request: &AnyRequest, image: &Image) -> Vec<String> {
+    const DELETE: i8 = 1;
+    let AnyRequest::IncrementalAlterConfigs(request) = request else { return Vec::new() };
+    let warning = |it: &AlterConfigsResource| {
+        let resource = ConfigResource {
+            kind: ConfigResourceKind::Broker,
+            name: it.resource_name.as_str().into(),
+        };
+        let deletes_all = it.configs.iter().all(|it| it.config_operation == DELETE)
+            && image.configs.get(&resource)?.keys().count() == it.configs.len();
+        deletes_all.then(|| {
+            format!(
+                "WARNING: {resource} has no other dynamic setting. A broker of Kafka 4 that restarts before its next snapshot then gets the \
+                 present values back, also a retention that deletes records. To prevent that, set the right values with kafka-configs.sh instead"
+            )
+        })
+    };
+    request.resources.iter().filter(|it| is_for_brokers(it, image)).filter_map(warning).collect()
 }
 
 fn is_for_brokers(resource: &AlterConfigsResource, image: &Image) -> bool {

@@ -137,6 +137,9 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
             "With unclean elections, or with fewer replicas in sync, a failure can lose acknowledged records"
         );
     }
+    for warning in plan.requests().iter().flat_map(|it| brokers::warnings(it, live.image())) {
+        outln!("{warning}");
+    }
     // One entry may hold requests of several users, and a filter of history shows only a part of it. Parts that are
     // already undone count too, because the remaining part may be one that the user did not mean.
     let all = Plan::new(&before, &after, &after, None).subjects;

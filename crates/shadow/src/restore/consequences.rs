@@ -30,6 +30,9 @@ pub struct Consequences {
     pub unclean_topics: Vec<String>,
     /// Other settings of brokers that change back. They may name files or passwords that were replaced.
     pub broker_settings: Vec<String>,
+    /// Brokers, or their default, that lose their last setting. Kafka 4 reads those from its own snapshot, and keeps them if the
+    /// metadata has no other setting for that resource.
+    pub kept_by_brokers: Vec<String>,
     /// All other settings that change back.
     pub other_settings: Vec<String>,
     /// Users whose credential was created after the target.
@@ -111,6 +114,9 @@ fn add_settings(out: &mut Consequences, diff: &ImageDiff<'_>) {
         if resource.kind == ConfigResourceKind::Topic && topic(diff.older()) != topic(diff.newer())
         {
             continue;
+        }
+        if resource.kind == ConfigResourceKind::Broker && change.new.is_none() {
+            out.kept_by_brokers.push(resource.to_string());
         }
         let names: BTreeSet<&Str> =
             [change.old, change.new].into_iter().flatten().flat_map(|it| it.keys()).collect();

@@ -249,6 +249,8 @@ fn dangerous_changes_are_named() {
     let users = [found.users_back, found.passwords_changed, found.users_gone];
     assert_eq!(users, ["ann", "bob", "eve"].map(|it| vec![format!("{it:?} (SCRAM-SHA-256)")]));
     assert_eq!(found.running_brokers, NodeId::list(&[1, 2, 3]));
+    assert_eq!(found.kept_by_brokers, [""; 0]);
+    assert_eq!(restored(&cluster(), &now, &[]).consequences.kept_by_brokers, [r#"BROKER "1""#]);
 }
 
 /// Each machine may have a different backup, made at another time.
