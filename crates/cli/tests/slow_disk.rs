@@ -10,8 +10,7 @@ const SLOW_SYNCS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../xtask/src/s
 
 /// Starts a formatted controller on a slow disk.
 fn start_slow(node: &Node) -> Server {
-    let home = tempfile::tempdir().unwrap();
-    let library = home.path().join("slow.so");
+    let library = node.dir().with_file_name("slow.so");
     let mut compile = Command::new("cc");
     // Only the syncs of whole files get slow. Two slow appends in a row would count as a disk that hangs.
     compile.arg("-Dfdatasync=fsync");
