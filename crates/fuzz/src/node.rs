@@ -160,7 +160,7 @@ impl Cluster {
         let registered = self.driver.node.committed().cluster.brokers();
         let brokers: Vec<(i32, i64)> = registered.map(|it| (it.id.0, it.epoch)).collect();
         let beat = |driver: &mut Driver, (id, epoch): (i32, i64)| {
-            let current_metadata_offset = i64::MAX;
+            let current_metadata_offset = driver.node.status().log_end - 1;
             let request =
                 BrokerHeartbeatRequest { current_metadata_offset, ..heartbeat(id, epoch) };
             driver.send(1, request);
