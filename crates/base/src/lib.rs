@@ -27,3 +27,5 @@ pub use uuid::{ParseUuidError, Uuid};
 
 /// The name of the topic whose only partition is the metadata log.
 pub const METADATA_TOPIC: &str = "__cluster_metadata";
+/// The directory of the metadata log, in the root of a log directory.
+pub const METADATA_DIR: &str = "__cluster_metadata-0";

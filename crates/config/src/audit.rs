@@ -1,6 +1,7 @@
 //! The settings `quorate.audit.*`.
 
 use super::values::Values;
+use quorate_base::METADATA_DIR;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -25,7 +26,7 @@ pub struct AuditConfig {
 
 pub(super) fn read_audit(v: &mut Values<'_>) -> AuditConfig {
     let dir = v.present("quorate.audit.dir").map(|property| PathBuf::from(&property.value));
-    if dir.iter().flatten().any(|it| it == "__cluster_metadata-0") {
+    if dir.iter().flatten().any(|it| it == METADATA_DIR) {
         let why = "Kafka cannot start with other files in __cluster_metadata-0, and repairs move that folder away. Choose another one";
         v.wrong_named("quorate.audit.dir", why);
     }

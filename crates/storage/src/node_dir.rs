@@ -26,8 +26,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// The directory of the metadata log, in the root of a log directory.
-pub const METADATA_DIR: &str = "__cluster_metadata-0";
+pub use quorate_base::METADATA_DIR;
+
 /// The file that marks a directory as a copy that `quorate backup` or `quorate shadow` made. No node starts on it.
 pub const COPY_MANIFEST: &str = "mirror.json";
 /// The file in the root of a log directory that a process locks while it uses the directory.

@@ -4,12 +4,10 @@ use super::NodeFile;
 use crate::ObservedQuorum;
 use crate::findings::Findings;
 use crate::findings::Severity::{Note, Refusal, Warning};
-use quorate_base::{NodeId, Uuid};
+use quorate_base::{METADATA_DIR, NodeId, Uuid};
 use quorate_config::ServerConfig;
 use std::path::Path;
 
-/// The directory of the metadata log.
-const LOG: &str = "__cluster_metadata-0";
 /// With less free space the migration is refused: the next snapshot may not fit.
 const BYTES_NEEDED: u64 = 64 << 20;
 
@@ -95,7 +93,7 @@ pub(super) fn check(
             Refusal,
             subject,
             format!(
-                "{} has no {LOG}, but node {id} is a voter: log.dirs or metadata.log.dir names \
+                "{} has no {METADATA_DIR}, but node {id} is a voter: log.dirs or metadata.log.dir names \
                  another directory than the running node's",
                 config.metadata_dir.display()
             ),
