@@ -122,6 +122,8 @@ pub fn clean_unless_read(
     let age = |it: SnapshotReader| now_ms.saturating_sub(it.last_contained_log_timestamp_ms());
     // This opens each snapshot that it reaches, while appends wait.
     let mut own = ids.into_iter().filter(|id| !log.is_stray(*id)).peekable();
+    let with_age = |id| Some((id, age(snapshots.open(id).ok()?)));
+    let mut of_the_past = own.clone().filter_map(with_age).filter(|(_, ms)| *ms >= 0).peekable();
     while let (Some(old), Some(&next)) = (own.next(), own.peek()) {
         if next.offset > high_watermark {
             break;
@@ -130,9 +132,11 @@ pub fn clean_unless_read(
         let is_nearly_full = bytes + of_log + reserve > space;
         let next_age_ms = snapshots.open(next).ok().map(age);
         // A wrong clock may have dated it years ahead. It is at least as old as any later one.
-        let mut later_ages = own.clone().skip(1).filter_map(|id| snapshots.open(id).ok().map(age));
         let next_age_ms = next_age_ms.map(|it| match it {
-            ..0 => later_ages.find(|it| *it >= 0).unwrap_or(it),
+            ..0 => {
+                while of_the_past.next_if(|(id, _)| *id <= next).is_some() {}
+                of_the_past.peek().map_or(it, |(_, later)| *later)
+            }
             _ => it,
         });
         let is_recent = |ms| next_age_ms.is_some_and(|it| it < ms);
@@ -146,8 +150,11 @@ pub fn clean_unless_read(
         let is_older = |max_ms| match snapshots.open(old) {
             // The snapshot is unusable. It must not block the cleanup of everything after it until the disk is full.
             Err(StorageError::Corrupt { .. }) => true,
-            // Any other error may pass. But the snapshot is at least as old as the next one.
-            opened => opened.ok().map(age).or(next_age_ms).is_some_and(|it| it > max_ms),
+            // Any other error may pass, and its time may be wrong. But it is at least as old as the next one.
+            opened => {
+                let own_ms = opened.ok().map(age).filter(|it| *it >= 0);
+                own_ms.or(next_age_ms).is_some_and(|it| it > max_ms)
+            }
         };
         let too_old = retention.max_ms.is_some_and(is_older);
         let is_due = !is_needed && (too_large || too_old);

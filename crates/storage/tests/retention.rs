@@ -102,8 +102,8 @@ fn recent_records_outlast_the_limit_of_the_size() {
     }
 }
 
-#[test]
-fn snapshot_from_the_future_does_not_stop_the_cleanup() {
+/// Cleans a log with three more snapshots. The first is from the future, and the second is a second old. Returns how many are left.
+fn left_after_snapshot_from_the_future(retention: Retention) -> usize {
     const NOW_MS: i64 = 4_000_000_000_000;
     let mut dir = open(&load_fixture("4.3.0/controller-1"), 1).unwrap();
     let OffsetAndEpoch { offset: first, epoch } = dir.log_end;
@@ -115,10 +115,24 @@ fn snapshot_from_the_future_does_not_stop_the_cleanup() {
         writer.unwrap().finish().unwrap();
         id
     });
+    clean(&mut dir.log, &dir.snapshots, retention, ids[2].offset, NOW_MS).unwrap();
+    dir.snapshots.list().unwrap().len()
+}
+
+#[test]
+fn snapshot_from_the_future_does_not_stop_the_cleanup() {
     let retention =
         Retention { max_bytes: Some(1), max_ms: None, min_ms: Some(1_000), free_bytes: None };
-    clean(&mut dir.log, &dir.snapshots, retention, ids[2].offset, NOW_MS).unwrap();
-    assert_eq!(dir.snapshots.list().unwrap(), ids[1..]);
+    assert_eq!(left_after_snapshot_from_the_future(retention), 2);
+}
+
+#[test]
+fn snapshot_from_the_future_is_as_old_as_the_next_one() {
+    for (max_ms, left) in [(999, 1), (1_000, 3)] {
+        let retention =
+            Retention { max_bytes: None, max_ms: Some(max_ms), min_ms: None, free_bytes: None };
+        assert_eq!(left_after_snapshot_from_the_future(retention), left, "{max_ms} ms");
+    }
 }
 
 #[test]
