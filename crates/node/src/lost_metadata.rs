@@ -13,7 +13,7 @@ use std::time::Duration;
 
 /// A deposed leader also sees later offsets. It resigns within this time, so it reports nothing.
 const REPORT_EVERY: Duration = Duration::from_secs(10);
-/// The most brokers that are remembered. A client can name any id.
+/// Beyond this number, only registered brokers are remembered. A client can name any id.
 const BROKERS_MAX: usize = 1024;
 
 /// A broker that has named an offset that this leader's log did not have.
@@ -99,7 +99,7 @@ impl Node {
     }
 
     fn remember_lost_metadata(&mut self, now: Time, id: NodeId, offset: Offset, shown_by: Sign) {
-        if self.lost_metadata.len() < BROKERS_MAX {
+        if self.lost_metadata.len() < BROKERS_MAX || self.committed().cluster.broker(id).is_some() {
             let lost = LostMetadata { offset, shown_by, report_at: now + REPORT_EVERY };
             self.lost_metadata.entry(id).or_insert(lost);
         }

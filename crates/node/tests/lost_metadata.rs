@@ -97,3 +97,15 @@ fn uncommitted_records_of_a_repeated_epoch_do_no_harm() {
     it.fetch_from(it.end() + 5, it.end());
     assert!(it.may_start(it.end() - 1));
 }
+
+#[test]
+fn forged_fetches_leave_room_for_a_registered_broker() {
+    let mut it = Test::start();
+    let (epoch, lost) = (it.driver.node.status().epoch, it.end() + 5);
+    it.fetch();
+    for id in 100..1_200 {
+        it.driver.send(18, FetchRequest { max_wait_ms: 0, ..fetch(id, lost, epoch, epoch, -1) });
+    }
+    it.fetch_from(lost, -1);
+    assert!(!it.may_start(it.end() - 1));
+}
