@@ -174,9 +174,9 @@ fn check_edges(package: &Value, breaches: &mut Vec<String>) {
     for dependency in package["dependencies"].as_array().into_iter().flatten() {
         let other = short(dependency["name"].as_str().unwrap_or_default());
         let ours = LAYERS.iter().any(|(known, _)| *known == other);
-        // Tests may also use the shared test code, and the crate itself with its test features.
+        // Tests may also use the shared test code, the allocator, and the crate itself with its test features.
         let for_tests = dependency["kind"].as_str() == Some("dev");
-        let tests_may = [name.as_str(), "testkit"].contains(&other)
+        let tests_may = [name.as_str(), "testkit", "allocator"].contains(&other)
             || TESTS_MAY_USE.contains(&(name.as_str(), other));
         if ours && !allowed.contains(other) && !(for_tests && tests_may) {
             breaches.push(format!(
@@ -238,6 +238,9 @@ fn check_sources(
         if !generated && in_src && PURE.contains(&name) {
             check_purity(&shown, &text, breaches);
         }
+        if in_src {
+            check_borrows(&shown, &text, breaches);
+        }
         // Split the words, so that this line does not violate the rule itself.
         for word in [
             concat!("#[ign", "ore"),
@@ -277,6 +280,29 @@ fn check_purity(shown: &str, text: &str, breaches: &mut Vec<String>) {
             if named || grouped {
                 breaches.push(format!("{shown}:{number}: {path} in a pure crate; {instead}"));
             }
+        }
+    }
+}
+
+/// The borrow of a `watch` channel is a read lock until the end of its statement. A second one waits behind a writer that waits for the
+/// first. That has stopped a controller twice.
+fn check_borrows(shown: &str, text: &str, breaches: &mut Vec<String>) {
+    let code = text.split("#[cfg(test)]").next().unwrap_or_default();
+    let mut borrowed = BTreeSet::new();
+    for (number, line) in code.lines().enumerate() {
+        let line = without_strings(line.split("//").next().unwrap_or_default());
+        if words(&line).any(|word| word == "fn") {
+            borrowed.clear();
+        }
+        for (at, _) in line.match_indices(".borrow()") {
+            let name = words(&line[..at]).last().unwrap_or_default().to_owned();
+            if !name.is_empty() && !borrowed.insert(name.clone()) {
+                let number = number + 1;
+                breaches.push(format!("{shown}:{number}: borrows {name} again in one statement"));
+            }
+        }
+        if line.ends_with(';') {
+            borrowed.clear();
         }
     }
 }
@@ -346,5 +372,14 @@ mod tests {
         assert_eq!(breaches.len(), 2, "{breaches:?}");
         assert!(breaches[0].starts_with("a.rs:1: Instant"), "{breaches:?}");
         assert!(breaches[1].starts_with("a.rs:2: std::fs"), "{breaches:?}");
+    }
+
+    #[test]
+    fn second_borrow_in_a_statement_is_found() {
+        let text = "let a = it.files.borrow().a;\nlet b = Report {\n b: it.files.borrow().b,\n c: it.times.borrow().c,\n\
+                    d: it.files.borrow().d,\n};";
+        let mut breaches = Vec::new();
+        check_borrows("a.rs", text, &mut breaches);
+        assert_eq!(breaches, ["a.rs:5: borrows files again in one statement"]);
     }
 }
