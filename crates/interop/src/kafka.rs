@@ -73,6 +73,8 @@ impl KafkaVersion {
             command.arg(format!("-XX:SharedArchiveFile={}", archive.display()));
             // An archive from another JVM is ignored. That must not print anything, because tests read Kafka's output.
             command.args(["-Xshare:auto", "-Xlog:disable", "-Xlog:all=error:stderr"]);
+            // Fewer page faults make a start cheaper. A machine without huge pages would cause a warning too.
+            command.args(cfg!(target_os = "linux").then_some("-XX:+UseTransparentHugePages"));
         }
         command
             .arg(format!("-Xmx{heap_mib}m"))

@@ -144,7 +144,7 @@ impl AsFollower<'_> {
         call: &Outstanding,
         result: Result<PeerResponse, RpcFailure>,
     ) {
-        debug_assert_eq!(call.purpose, Purpose::FetchSnapshot);
+        assert_eq!(call.purpose, Purpose::FetchSnapshot);
         let response = match result {
             Ok(PeerResponse::FetchSnapshot(response)) if response.error_code == 0 => response,
             other => return self.handle_failed_call(cx, call, &other),

@@ -2,6 +2,10 @@
 
 use quorate_sim::{Mistake, Options, run};
 
+/// The C library's allocator would take much of the time.
+#[global_allocator]
+static ALLOCATOR: quorate_allocator::Allocator = quorate_allocator::Allocator;
+
 #[test]
 fn same_seed_same_run() {
     for seed in [3, 17] {

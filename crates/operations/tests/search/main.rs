@@ -14,6 +14,10 @@ use faults::{Fault, RACES};
 use quorate_operations::Mutant;
 use world::{Faults, Scenario};
 
+/// The C library's allocator would take much of the time.
+#[global_allocator]
+static ALLOCATOR: quorate_allocator::Allocator = quorate_allocator::Allocator;
+
 const STATES_MAX: usize = 3_000_000;
 /// What requests that break the send limit can do until it is repaired.
 const LATE: [Fault; 4] = [

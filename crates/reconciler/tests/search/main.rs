@@ -37,6 +37,10 @@ use faults::Fault;
 use quorate_reconciler::Mutant;
 use world::{DRAIN, FULL, Mishaps, Scenario, UserAction};
 
+/// The C library's allocator would take much of the time.
+#[global_allocator]
+static ALLOCATOR: quorate_allocator::Allocator = quorate_allocator::Allocator;
+
 const STATES_MAX: usize = 3_000_000;
 
 const NONE: Mishaps = Mishaps {

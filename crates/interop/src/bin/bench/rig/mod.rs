@@ -75,6 +75,7 @@ impl Setup {
         let options = [
             &heap,
             "-XX:TieredStopAtLevel=4",
+            "-XX:-UseTransparentHugePages",
             "-XX:-UseSerialGC",
             "-XX:+UseG1GC",
             "-XX:MaxGCPauseMillis=20",
