@@ -239,6 +239,7 @@ fn is_dead(known: &KnownFinding) -> bool {
 fn find(observation: &Observation, state: &ExecutorState, rules: &Rules) -> Vec<Finding> {
     let facts = Facts {
         cluster: &observation.cluster,
+        current: observation.current(),
         out_of_sync: &observation.out_of_sync,
         moving: &observation.moving,
         emptied: &state.removed_brokers,

@@ -7,7 +7,7 @@ use crate::history::LoadHistory;
 use crate::own_replicas::{adapt_min_in_sync, keep_compacted};
 use crate::topic::HistoryTopic;
 use crate::{Controls, Observation, Observations, Settings};
-use quorate_balancer::{Forecast, Settings as PlanSettings, Sizing};
+use quorate_balancer::{Forecast, Settings as PlanSettings};
 use quorate_base::Time;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
@@ -195,35 +195,13 @@ fn observation(
     plans: &PlanSettings,
     keeps_own_topics: bool,
 ) -> Result<Observation, String> {
-    let (model, confidence) = cluster.model().map_err(|error| error.to_string())?;
     let min_in_sync = cluster.min_in_sync();
     if keeps_own_topics {
         adapt_min_in_sync(cluster, &min_in_sync);
         keep_compacted(cluster);
     }
-    let (mut moving, mut below_min_isr) = (Vec::new(), Vec::new());
-    let topics = cluster.state().topics.iter();
-    let partitions = topics.flat_map(|(name, it)| it.partitions.iter().map(move |it| (name, it)));
-    for (number, (topic, partition)) in (0..).zip(partitions) {
-        if partition.is_moving() {
-            moving.push(number);
-        }
-        if min_in_sync.get(topic).is_some_and(|min| partition.isr.len() < *min) {
-            below_min_isr.push(number);
-        }
-    }
-    Ok(Observation {
-        sizing: Sizing::of(&model, plans),
-        cluster: model,
-        observed_ms: wall_ms(),
-        measured: confidence.partitions,
-        controller: cluster.state().controller,
-        out_of_sync: cluster.state().out_of_sync(),
-        moving,
-        below_min_isr,
-        forecast_errors: None,
-        compared: None,
-    })
+    let (state, meter, capacities) = (cluster.state(), cluster.load(), cluster.capacities());
+    Observation::of(state, meter, capacities, &min_in_sync, plans).map_err(|it| it.to_string())
 }
 
 #[cfg(test)]

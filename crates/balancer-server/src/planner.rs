@@ -1,7 +1,7 @@
 //! Makes an executable plan from a client's parameters.
 
 use crate::Settings;
-use crate::cluster::{ClusterState, Confidence, LoadMeter, to_model};
+use crate::cluster::{ClusterState, Confidence, LoadMeter, differences_of_model, to_model};
 use crate::own_replicas::Resized;
 use crate::pattern::Search;
 use crate::rebuild::Rebuild;
@@ -153,11 +153,12 @@ fn plan_without(
             "Brokers {silent:?} have not listed their log directories. So sizes may be old or 0, and a disk may get too full. Request the plan again."
         ));
     }
-    let failed = &input.observed.with_failed_disk;
+    report.summary.notes.extend(differences_of_model(&input.state));
+    let failed = &input.observed.failed_disks;
     if !failed.is_empty() {
         report.summary.notes.push(format!(
             "Brokers {:?} have a failed disk. They get only replicas that have no other place.",
-            Vec::from_iter(failed)
+            Vec::from_iter(failed.keys())
         ));
     }
     if !exclusions.removed.is_empty() {

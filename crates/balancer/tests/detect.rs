@@ -18,7 +18,7 @@ fn found_with(facts: &Facts<'_>, rules: &Rules) -> Vec<Problem> {
 }
 
 fn facts(cluster: &Cluster) -> Facts<'_> {
-    Facts { cluster, out_of_sync: &[], moving: &[], emptied: &[], demoted: &[] }
+    Facts { cluster, current: cluster, out_of_sync: &[], moving: &[], emptied: &[], demoted: &[] }
 }
 
 /// Twelve partitions with two replicas each on four brokers.
@@ -107,6 +107,12 @@ fn full_disk_is_found_next_to_an_empty_one() {
 }
 
 #[test]
+fn first_disk_is_checked_when_it_has_all_replicas() {
+    let problems = found(&with_disks(&[(45.0, 0), (45.0, 0)], true));
+    assert!(problems.contains(&Problem::FullDisk(NodeId(1), "/a".to_owned())), "{problems:?}");
+}
+
+#[test]
 fn violated_goals_are_found_if_they_can_be_met() {
     let racks = |racks: &[&'static str]| {
         let mut small = healthy();
@@ -161,6 +167,16 @@ fn wrong_replication_factor_is_found() {
 }
 
 #[test]
+fn broker_is_not_empty_before_its_last_move_has_ended() {
+    let mut small = healthy();
+    small.capacities.push(1000.0);
+    let cluster = small.build();
+    small.add("z", load(1.0), &[4, 0, 1]);
+    let current = small.build();
+    assert_eq!(found_with(&Facts { current: &current, ..facts(&cluster) }, &Rules::default()), []);
+}
+
+#[test]
 fn new_broker_without_data_is_found() {
     let mut small = healthy();
     small.capacities.push(1000.0);
@@ -209,6 +225,8 @@ fn demoted_broker_must_not_lead() {
     let behind: Vec<(u32, NodeId)> = [2, 6, 10].map(|it| (it, NodeId(3))).to_vec();
     let no_other = Facts { out_of_sync: &behind, ..demoted };
     assert!(!found_with(&no_other, &Rules::default()).contains(&Problem::DemotedBroker(NodeId(2))));
+    let moving = Vec::from_iter((0..).take(cluster.partitions()));
+    assert_eq!(found_with(&Facts { moving: &moving, ..demoted }, &Rules::default()), []);
     let both = Facts { demoted: &[NodeId(2), NodeId(3)], ..facts(&cluster) };
     assert_eq!(found_with(&both, &Rules::default()), [Problem::DemotedBroker(NodeId(3))]);
 }

@@ -87,8 +87,8 @@ pub struct ObservedCluster {
     pub listed: BTreeSet<NodeId>,
     /// The log directories that can get replicas, as far as they are known.
     pub disks: BTreeMap<NodeId, Vec<String>>,
-    /// Brokers that had a failed log directory when they last listed them.
-    pub with_failed_disk: BTreeSet<NodeId>,
+    /// The log directories that had failed when their brokers last listed them. Brokers without one are left out.
+    pub failed_disks: BTreeMap<NodeId, Vec<String>>,
     /// Brokers whose log directories were all cordoned when they last listed them.
     pub cordoned: BTreeSet<NodeId>,
     /// Brokers that have shown in this observation that they know [`CORDONED_DIRECTORIES`], so it may be set on them.
@@ -105,9 +105,25 @@ impl ObservedCluster {
 
     /// Whether this broker has its replica of a partition in a failed log directory. Such a directory lists nothing.
     pub(crate) fn is_on_failed_disk(&self, partition: &ObservedPartition, broker: NodeId) -> bool {
-        self.with_failed_disk.contains(&broker)
+        self.failed_disks.contains_key(&broker)
             && partition.replicas.contains(&broker)
             && !partition.directories.contains_key(&broker)
+    }
+
+    /// Whether this log directory has failed, and may have records of a partition that no other replica has.
+    pub(crate) fn may_be_on_failed(
+        &self,
+        partition: &ObservedPartition,
+        broker: NodeId,
+        path: &String,
+    ) -> bool {
+        // Its broker may not have created it yet.
+        let is_new = partition.adding.contains(&broker)
+            && !partition.in_sync.contains(&broker)
+            && partition.leader.is_some();
+        self.failed_disks.get(&broker).is_some_and(|it| it.contains(path))
+            && self.is_on_failed_disk(partition, broker)
+            && !is_new
     }
 }
 
@@ -148,6 +164,13 @@ pub struct ObservedPartition {
 }
 
 impl ObservedPartition {
+    /// Whether the broker has its replica in this log directory, or is copying it there.
+    pub(crate) fn uses_disk(&self, broker: NodeId, path: &String) -> bool {
+        let is_there = |it: &BTreeMap<NodeId, String>| it.get(&broker) == Some(path);
+        self.replicas.contains(&broker)
+            && (is_there(&self.directories) || is_there(&self.next_directories))
+    }
+
     /// Whether an original replica has all records, so that a cancellation of the move loses none. Kafka checks that only while
     /// unclean elections are off.
     pub(crate) fn is_safe_to_cancel(&self) -> bool {

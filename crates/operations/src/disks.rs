@@ -88,8 +88,8 @@ pub(crate) fn lost_copy(view: &View<'_>, goals: &Goals<'_>) -> Option<String> {
 }
 
 /// Assigns another directory to each replica in a removed directory. That includes replicas that arrived after the plan,
-/// because Kafka prefers the emptiest directory for new partitions. Returns whether all brokers have listed their replicas, or
-/// why a directory cannot be emptied.
+/// because Kafka prefers the emptiest directory for new partitions. Returns whether that is all, or why a directory cannot be
+/// emptied. It is not all while a broker has not listed its replicas, or copies one into such a directory.
 fn add_leaving<'a>(
     view: &View<'a>,
     id: TaskId,
@@ -115,7 +115,15 @@ fn add_leaving<'a>(
         let others: Vec<&String> =
             view.cluster.disks.get(broker).into_iter().flatten().filter(stays).collect();
         for (partition, state) in &view.cluster.partitions {
+            // A failed disk lists nothing, and plans do not see a replica that another move takes away.
+            if view.cluster.may_be_on_failed(state, *broker, path) {
+                return Err(failed(format!(
+                    "it has failed, and may have the last copy of {partition}. Fix the offline replicas, and keep the disk until \
+                     that is done."
+                )));
+            }
             if !is_on(state, *broker, path) {
+                is_known &= !state.uses_disk(*broker, path);
                 continue;
             }
             let spread = others.get(partition.partition as usize % others.len().max(1)).copied();

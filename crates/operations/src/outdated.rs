@@ -193,9 +193,9 @@ pub(crate) fn is_reached(
         Request::PreferredLeaders => {
             it.replicas.first().is_none_or(|id| it.leader == Some(*id) || !it.in_sync.contains(id))
         }
-        Request::RemoveDisks(disks) => {
-            !disks.iter().any(|(id, path)| it.directories.get(id) == Some(path))
-        }
+        Request::RemoveDisks(disks) => !disks
+            .iter()
+            .any(|(id, path)| it.uses_disk(*id, path) || cluster.may_be_on_failed(it, *id, path)),
         Request::ChangeReplication(topics) => topics
             .iter()
             .all(|(name, factor)| name != topic || it.replicas.len() == usize::from(*factor)),

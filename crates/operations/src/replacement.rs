@@ -131,7 +131,7 @@ impl<'a> Replacements<'a> {
             others()
                 .filter(|id| had(id) || self.demoted.contains(id) || is_outside(id, self.added)),
         );
-        excluded.extend(others().filter(|id| cluster.with_failed_disk.contains(id)));
+        excluded.extend(others().filter(|id| cluster.failed_disks.contains_key(id)));
         let racks = |ids: &[NodeId]| {
             let brokers = ids.iter().filter_map(|id| cluster.brokers.get(id));
             brokers.map(|it| &it.rack).collect::<BTreeSet<_>>().len()

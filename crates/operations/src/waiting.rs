@@ -125,7 +125,7 @@ fn awaited(
 ) -> Option<String> {
     let goal = goals.get(partition);
     let must_leave = state.replicas.iter().any(|it| view.removed_brokers(id).contains(it))
-        || view.removed_disks(id).iter().any(|(it, path)| state.directories.get(it) == Some(path));
+        || view.removed_disks(id).iter().any(|(it, path)| state.uses_disk(*it, path));
     if goal.is_none() && !must_leave {
         return None;
     }

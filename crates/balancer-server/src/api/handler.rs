@@ -187,8 +187,8 @@ impl Api {
                     // This work continues if the client disconnects, so it holds the permits until it ends.
                     let _turns = turns;
                     match endpoint {
-                        Endpoint::Load => Ok(broker_stats(&observation.cluster, &query)),
-                        Endpoint::PartitionLoad => partition_load(&observation.cluster, &query),
+                        Endpoint::Load => Ok(broker_stats(&observation, &query)),
+                        Endpoint::PartitionLoad => partition_load(&observation, &query),
                         _ => kafka_cluster_state(&observation, &query),
                     }
                 });

@@ -14,7 +14,7 @@ pub(crate) fn kafka_cluster_state(
     observation: &Observation,
     query: &Query,
 ) -> Result<Value, ApiError> {
-    let cluster = &observation.cluster;
+    let cluster = observation.current();
     let topics = selected_topics(query, cluster)?;
     let id = |broker: BrokerIndex| cluster.brokers[usize::from(broker)].id;
     let zeros = || cluster.brokers.iter().map(|it| (it.id, 0_u64)).collect::<BTreeMap<_, _>>();
@@ -48,9 +48,10 @@ pub(crate) fn kafka_cluster_state(
                 offline_here.push(broker_id);
             }
         }
-        let leader = id(placed.leader_broker());
-        let has_leader = !offline_here.contains(&leader);
-        *leaders.entry(leader).or_default() += u64::from(has_leader);
+        let leader = observation.leader(partition).map(id);
+        if let Some(leader) = leader {
+            *leaders.entry(leader).or_default() += 1;
+        }
         let all: Vec<NodeId> = placed.replicas.iter().map(|it| id(*it)).collect();
         let in_sync: Vec<NodeId> =
             all.iter().copied().filter(|it| !out_of_sync.contains(it)).collect();
@@ -58,7 +59,7 @@ pub(crate) fn kafka_cluster_state(
             json!({
                 "topic": name,
                 "partition": number,
-                "leader": if has_leader { leader.0 } else { -1 },
+                "leader": leader.map_or(-1, |it| it.0),
                 "replicas": all,
                 "in-sync": in_sync,
                 "out-of-sync": out_of_sync,
@@ -72,7 +73,7 @@ pub(crate) fn kafka_cluster_state(
                 is_fine = false;
             }
         };
-        list(!has_leader, &mut without_leader);
+        list(leader.is_none(), &mut without_leader);
         list(!offline_here.is_empty(), &mut with_offline);
         list(!out_of_sync.is_empty(), &mut under_replicated);
         list(observation.below_min_isr.binary_search(&partition).is_ok(), &mut below_min_isr);
@@ -122,4 +123,80 @@ pub(crate) fn kafka_cluster_state(
         "KafkaPartitionState": partitions,
         "version": 1,
     }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::load::{broker_stats, partition_load};
+    use crate::cluster::{BrokerInfo, ClusterState, PartitionInfo, TopicInfo};
+
+    const BROKERS: [NodeId; 3] = [NodeId(0), NodeId(1), NodeId(2)];
+
+    /// Each partition that three brokers can have: any replicas, moves, in-sync replicas and leader.
+    fn all_partitions() -> Vec<PartitionInfo> {
+        let some =
+            |bits: u32| Vec::from_iter(BROKERS.into_iter().filter(|it| bits >> it.0 & 1 == 1));
+        let mut all = Vec::new();
+        for bits in 0..1 << 12 {
+            let [replicas, adding, removing, isr] = [0, 3, 6, 9].map(|it| bits >> it & 7);
+            let is_possible = (adding | removing | isr) & !replicas == 0 && adding & removing == 0;
+            if !is_possible || replicas == adding || replicas == removing {
+                continue;
+            }
+            let [replicas, adding, removing, isr] = [replicas, adding, removing, isr].map(some);
+            let it = PartitionInfo { replicas, adding, removing, isr, ..Default::default() };
+            all.extend(it.isr.iter().map(|id| PartitionInfo { leader: Some(*id), ..it.clone() }));
+            all.push(it);
+        }
+        all
+    }
+
+    fn observe(partition: &PartitionInfo) -> Observation {
+        let broker = |id| (id, BrokerInfo { is_alive: true, ..Default::default() });
+        let topic = TopicInfo { partitions: vec![partition.clone()], ..Default::default() };
+        let (brokers, topics) = (BROKERS.map(broker).into(), [("t".to_owned(), topic)].into());
+        let state = ClusterState { brokers, topics, ..Default::default() };
+        let (meter, capacities, plans) = Default::default();
+        Observation::of(&state, &meter, &capacities, &BTreeMap::new(), &plans).unwrap()
+    }
+
+    #[test]
+    fn reads_show_what_kafka_says_of_each_partition() {
+        let query = Query::parse("verbose=true&populate_disk_info=true").unwrap();
+        let all = all_partitions();
+        assert!(all.len() > 300, "{}", all.len());
+        for it in all {
+            let (observation, leader) = (observe(&it), it.leader.map_or(-1, |id| id.0));
+            let state = kafka_cluster_state(&observation, &query).unwrap();
+            let lists = &state["KafkaPartitionState"];
+            let list = match it.leader {
+                None => "offline",
+                Some(_) if it.isr != it.replicas => "urp",
+                Some(_) => "other",
+            };
+            let shown = ["leader", "replicas", "in-sync"].map(|name| lists[list][0][name].clone());
+            assert_eq!(shown, [json!(leader), json!(it.replicas), json!(it.isr)], "{it:?}");
+            let record = &partition_load(&observation, &query).unwrap()["records"][0];
+            let followers = Vec::from_iter(it.replicas.iter().filter(|id| id.0 != leader));
+            assert_eq!(record["leader"], leader, "{it:?}");
+            assert_eq!(record["followers"], json!(followers), "{it:?}");
+            let (load, counts) = (broker_stats(&observation, &query), &state["KafkaBrokerState"]);
+            for (index, id) in BROKERS.into_iter().enumerate() {
+                let (broker, key) = (&load["brokers"][index], id.to_string());
+                let replicas = [
+                    &broker["Replicas"],
+                    &broker["DiskState"][""]["NumReplicas"],
+                    &counts["ReplicaCountByBrokerId"][&key],
+                ];
+                let leaders = [
+                    &broker["Leaders"],
+                    &broker["DiskState"][""]["NumLeaderReplicas"],
+                    &counts["LeaderCountByBrokerId"][&key],
+                ];
+                assert_eq!(replicas, [&json!(u8::from(it.replicas.contains(&id))); 3], "{it:?}");
+                assert_eq!(leaders, [&json!(u8::from(id.0 == leader)); 3], "{it:?}");
+            }
+        }
+    }
 }

@@ -3,17 +3,23 @@
 use super::error::ApiError;
 use super::operation::selected_topics;
 use super::query::{Query, wrong};
-use quorate_balancer::{BrokerIndex, BrokerState, Cluster, Figure, Load, Usage};
+use crate::Observation;
+use quorate_balancer::{BrokerIndex, BrokerState, Figure, Load, Usage};
 use quorate_base::NodeId;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 
 /// Cruise Control's `BrokerStats`: the load and capacity of each broker, and the totals of each host.
-pub(crate) fn broker_stats(cluster: &Cluster, query: &Query) -> Value {
+pub(crate) fn broker_stats(observation: &Observation, query: &Query) -> Value {
+    let cluster = observation.current();
     let only_capacity = query.is_true("capacity_only", false);
     let with_disks = query.is_true("populate_disk_info", false);
     let usage = Usage::of(cluster, &cluster.placement);
-    let disks = if with_disks { disk_states(cluster) } else { Vec::new() };
+    let mut leaders = vec![0_u32; cluster.brokers.len()];
+    for leader in (0..).take(cluster.partitions()).filter_map(|it| observation.leader(it)) {
+        leaders[usize::from(leader)] += 1;
+    }
+    let disks = if with_disks { disk_states(observation) } else { Vec::new() };
     let mut hosts: BTreeMap<&str, Map<String, Value>> = BTreeMap::new();
     let mut brokers = Vec::with_capacity(cluster.brokers.len());
     for (index, broker) in (0..).zip(&cluster.brokers) {
@@ -28,7 +34,7 @@ pub(crate) fn broker_stats(cluster: &Cluster, query: &Query) -> Value {
             "NumCore": broker.cpu / 100.0,
         });
         if !only_capacity {
-            let sums = host_sums(index, &usage);
+            let sums = host_sums(index, &usage, leaders[usize::from(index)]);
             let host = hosts.entry(&broker.host).or_default();
             for (name, value) in &sums {
                 json[*name] = json!(value);
@@ -56,7 +62,7 @@ pub(crate) fn broker_stats(cluster: &Cluster, query: &Query) -> Value {
 }
 
 /// The figures that can be added up for all brokers of a host.
-fn host_sums(broker: BrokerIndex, usage: &Usage) -> [(&'static str, f64); 7] {
+fn host_sums(broker: BrokerIndex, usage: &Usage, leaders: u32) -> [(&'static str, f64); 7] {
     let figure = |figure: Figure| usage.get(broker, figure);
     [
         ("DiskMB", figure(Figure::Disk)),
@@ -65,18 +71,19 @@ fn host_sums(broker: BrokerIndex, usage: &Usage) -> [(&'static str, f64); 7] {
         ("NwOutRate", figure(Figure::NetworkOut)),
         ("PnwOutRate", figure(Figure::PotentialOut)),
         ("Replicas", figure(Figure::Replicas)),
-        ("Leaders", figure(Figure::Leaders)),
+        ("Leaders", f64::from(leaders)),
     ]
 }
 
 /// For each broker, its log directories and their replicas.
-fn disk_states(cluster: &Cluster) -> Vec<Map<String, Value>> {
+fn disk_states(observation: &Observation) -> Vec<Map<String, Value>> {
     #[derive(Clone, Default)]
     struct Sum {
         mb: f64,
         leaders: u64,
         replicas: u64,
     }
+    let cluster = observation.current();
     let brokers = 0..cluster.brokers.len();
     let indexes = brokers.filter_map(|it| BrokerIndex::try_from(it).ok());
     let mut sums: Vec<Vec<Sum>> = indexes
@@ -84,12 +91,12 @@ fn disk_states(cluster: &Cluster) -> Vec<Map<String, Value>> {
         .map(|broker| vec![Sum::default(); cluster.disks_of(broker).len()])
         .collect();
     for (partition, load) in (0..).zip(&cluster.loads) {
-        let leader = cluster.placement.partition(partition).leader_broker();
+        let leader = observation.leader(partition);
         for (broker, disk) in cluster.placement.disks_of(partition) {
             let Some(sum) = sums[usize::from(broker)].get_mut(disk) else { continue };
             sum.mb += f64::from(load.size_mb);
             sum.replicas += 1;
-            sum.leaders += u64::from(broker == leader);
+            sum.leaders += u64::from(Some(broker) == leader);
         }
     }
     indexes
@@ -128,7 +135,8 @@ fn resource(name: &str) -> Option<fn(&Load) -> f32> {
 }
 
 /// Lists the partitions, those with the highest load first.
-pub(crate) fn partition_load(cluster: &Cluster, query: &Query) -> Result<Value, ApiError> {
+pub(crate) fn partition_load(observation: &Observation, query: &Query) -> Result<Value, ApiError> {
+    let cluster = observation.current();
     let name = query.text("resource").unwrap_or("disk");
     let resource = resource(name).ok_or_else(|| {
         wrong(format!(
@@ -157,12 +165,13 @@ pub(crate) fn partition_load(cluster: &Cluster, query: &Query) -> Result<Value, 
         .map(|(partition, load)| {
             let (topic, number) = cluster.name_of(partition);
             let placed = cluster.placement.partition(partition);
-            let mut replicas = placed.leader_first().map(id);
+            let leader = observation.leader(partition);
+            let followers = placed.leader_first().filter(|it| Some(*it) != leader).map(id);
             json!({
                 "topic": topic,
                 "partition": number,
-                "leader": replicas.next(),
-                "followers": replicas.collect::<Vec<NodeId>>(),
+                "leader": leader.map_or(-1, |it| id(it).0),
+                "followers": followers.collect::<Vec<NodeId>>(),
                 "cpu": load.leader_cpu,
                 "disk": load.size_mb,
                 "networkInbound": load.in_kb,

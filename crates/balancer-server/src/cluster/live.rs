@@ -113,6 +113,11 @@ impl LiveCluster {
         &self.meter
     }
 
+    /// The capacities from the configuration.
+    pub(crate) fn capacities(&self) -> &Capacities {
+        &self.capacities
+    }
+
     /// The model for the planner, and how reliable its load is.
     pub fn model(&self) -> Result<(Cluster, Confidence), ModelError> {
         let model = to_model(&self.state, &self.meter, &self.capacities)?;

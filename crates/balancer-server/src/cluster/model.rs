@@ -18,8 +18,57 @@ const DISK_MB: f64 = 10_000_000.0;
 /// CPU usage in percent of one core, per KB/s: for traffic of a leader, and for inbound traffic of a follower.
 const CPU_PER_KB: (f64, f64) = (0.001, 0.0002);
 
-/// Creates the model. Partitions that are being reassigned have the replicas of their target.
+/// Creates the model for plans. Partitions that are being reassigned have the replicas of their target. Those without a leader count
+/// as led by their first replica.
 pub fn to_model(
+    state: &ClusterState,
+    meter: &LoadMeter,
+    capacities: &Capacities,
+) -> Result<Cluster, ModelError> {
+    model_with(PartitionInfo::target, state, meter, capacities)
+}
+
+/// Like [`to_model`], but partitions that are being reassigned have their old and their new replicas.
+pub(crate) fn to_model_during_moves(
+    state: &ClusterState,
+    meter: &LoadMeter,
+    capacities: &Capacities,
+) -> Result<Cluster, ModelError> {
+    model_with(|it| it.replicas.clone(), state, meter, capacities)
+}
+
+/// Sentences that say where [`to_model`] differs from the cluster. They belong next to each plan.
+pub fn differences_of_model(state: &ClusterState) -> Vec<String> {
+    let all = || {
+        let topics = state.topics.iter();
+        topics.flat_map(|(name, it)| it.partitions.iter().enumerate().map(move |it| (name, it)))
+    };
+    let some = |is_one: fn(&PartitionInfo) -> bool| {
+        let mut found = all().filter(|(_, (_, it))| is_one(it));
+        let (topic, (number, _)) = found.next()?;
+        Some(format!("{}, such as {topic}-{number}", 1 + found.count()))
+    };
+    let moving = some(PartitionInfo::is_moving).map(|some| {
+        let losing = BTreeSet::from_iter(all().flat_map(|(_, (_, it))| &it.removing));
+        let losing = Vec::from_iter(losing.into_iter().map(|it| it.0));
+        let rest = match losing.is_empty() {
+            true => String::new(),
+            false => format!(", but brokers {losing:?} still have replicas of them"),
+        };
+        format!(
+            "Partitions that are being reassigned: {some}. Their moves count as done here{rest}."
+        )
+    });
+    let offline = some(|it| it.leader.is_none()).map(|some| {
+        format!(
+            "Partitions without a leader: {some}. Their first replica counts as the leader here."
+        )
+    });
+    moving.into_iter().chain(offline).collect()
+}
+
+fn model_with(
+    replicas_of: fn(&PartitionInfo) -> Vec<NodeId>,
     state: &ClusterState,
     meter: &LoadMeter,
     capacities: &Capacities,
@@ -47,11 +96,12 @@ pub fn to_model(
         for (number, partition) in (0..).zip(&topic.partitions) {
             let index = i32::try_from(number).unwrap_or(i32::MAX);
             let size = sizes.get(name.as_str()).and_then(|it| it.get(&index)).copied();
-            let replicas = partition.target();
+            let replicas = replicas_of(partition);
             let disk = |broker: &NodeId| {
                 let known = disks.get(&(*broker, name.as_str(), index)).copied();
                 // A failed disk does not list its replicas, and a new replica may not be listed yet.
-                let failed = || dead_disks.get(broker).copied().filter(|_| !partition.is_moving());
+                let is_new = partition.adding.contains(broker) && !partition.isr.contains(broker);
+                let failed = || dead_disks.get(broker).copied().filter(|_| !is_new);
                 known.or_else(failed).unwrap_or(0)
             };
             let disks: Vec<u8> = replicas.iter().map(disk).collect();
@@ -281,6 +331,26 @@ mod tests {
         let plan = plan(&model, &request, &Exclusions::default(), &Settings::default()).unwrap();
         assert_eq!(plan.steps, [1]);
         assert!(!plan.placement.partition(1).replicas.contains(&0), "broker 1 keeps the replica");
+    }
+
+    #[test]
+    fn moving_partition_keeps_its_replica_on_a_failed_disk() {
+        let mut state = state();
+        let disks = state.brokers.get_mut(&NodeId(1)).unwrap().disks.as_mut().unwrap();
+        disks[1] = DiskInfo { path: "/b".to_owned(), ..DiskInfo::default() };
+        let model = to_model_during_moves(&state, &LoadMeter::default(), &Capacities::default());
+        let placement = model.unwrap().placement;
+        assert_eq!(Vec::from_iter(placement.disks_of(1)), [(2, 0), (0, 1), (1, 0)]);
+    }
+
+    #[test]
+    fn model_names_what_it_does_not_show() {
+        let mut state = state();
+        state.topics.get_mut("t").unwrap().partitions[0].leader = None;
+        let [moving, offline] = &differences_of_model(&state)[..] else { panic!("two") };
+        assert!(moving.contains("t-1") && moving.contains("brokers [2] still have"), "{moving}");
+        assert!(offline.contains("without a leader: 1, such as t-0"), "{offline}");
+        assert_eq!(differences_of_model(&ClusterState::default()), [""; 0]);
     }
 
     #[test]

@@ -360,7 +360,7 @@ pub fn observed_cluster(state: &ClusterState) -> ObservedCluster {
     for (broker, info) in &state.brokers {
         for disk in info.disks.iter().flatten() {
             if !disk.is_alive {
-                observed.with_failed_disk.insert(*broker);
+                observed.failed_disks.entry(*broker).or_default().push(disk.path.clone());
             } else if !disk.is_cordoned {
                 observed.disks.entry(*broker).or_default().push(disk.path.clone());
             }

@@ -62,6 +62,7 @@ fn removal_moves_the_internal_topic_first() {
     assert!(plan.moves.iter().all(|it| !it.to.contains(&NodeId(4)) && it.elects_leader));
     let notes = plan.report.summary.notes.join("\n");
     assert!(notes.contains("left out because they are being moved: a-2"), "{notes}");
+    assert!(notes.contains("such as a-2. Their moves count as done"), "{notes}");
     assert_eq!(plan.report.before.len(), plan.report.after.len());
 }
 

@@ -89,6 +89,8 @@ pub fn observation() -> Observation {
         forecast_errors: None,
         compared: None,
         cluster: cluster(&[]),
+        during_moves: None,
+        without_leader: Vec::new(),
         observed_ms: 1_795_387_105_123,
         measured: 1.0,
         controller: Some(NodeId(1)),

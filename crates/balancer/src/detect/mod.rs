@@ -154,8 +154,10 @@ pub struct Finding {
 /// The state of a cluster at one moment.
 #[derive(Clone, Copy, Debug)]
 pub struct Facts<'a> {
-    /// Brokers, disks, loads and replicas.
+    /// Brokers, disks, loads and replicas. Moves count as done.
     pub cluster: &'a Cluster,
+    /// The same with the replicas that those moves will take away.
+    pub current: &'a Cluster,
     /// Replicas that are not in sync: the partition's index in the model, and the broker. Sorted.
     pub out_of_sync: &'a [(u32, NodeId)],
     /// Partitions that are being reassigned. Sorted.
@@ -221,7 +223,7 @@ fn dead_brokers(cluster: &Cluster, usage: &Usage, findings: &mut Vec<Finding>) {
 
 /// Failed disks with replicas, and full disks whose broker has room on others.
 fn disks(cluster: &Cluster, usage: &Usage, settings: &Settings, findings: &mut Vec<Finding>) {
-    if cluster.placement.disks.is_empty() {
+    if brokers(cluster).all(|(index, ..)| cluster.disks_of(index).len() < 2) {
         return;
     }
     let mut content = vec![(0u32, 0.0f64); cluster.disks.len()];
@@ -316,7 +318,8 @@ fn empty_brokers(facts: &Facts<'_>, usage: &Usage, findings: &mut Vec<Finding>) 
         return;
     }
     for (index, id, is_alive) in brokers(cluster) {
-        let is_empty = usage.get(index, Figure::Replicas) == 0.0;
+        let is_empty = usage.get(index, Figure::Replicas) == 0.0
+            && !facts.current.placement.brokers.contains(&index);
         // The repair would end a demotion.
         let is_wanted = !facts.emptied.contains(&id) && !facts.demoted.contains(&id);
         if is_alive && is_empty && is_wanted {

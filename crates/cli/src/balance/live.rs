@@ -6,7 +6,7 @@ use crate::command_config::client_options;
 use crate::failure::Failure;
 use quorate_balancer::Cluster;
 use quorate_balancer_server::Capacities;
-use quorate_balancer_server::cluster::{Confidence, LiveCluster};
+use quorate_balancer_server::cluster::{Confidence, LiveCluster, differences_of_model};
 use quorate_base::Time;
 use quorate_client::{Brokers, Options};
 use std::time::{Duration, Instant};
@@ -41,6 +41,9 @@ pub fn read_cluster(
         eprintln!(
             "WARNING: broker {id} has not listed its log directories, so its sizes and its capacity are guesses. Run this again when it responds"
         );
+    }
+    for difference in differences_of_model(cluster.state()) {
+        eprintln!("WARNING: {difference}");
     }
     let model = match wanted {
         Some(wanted) => {

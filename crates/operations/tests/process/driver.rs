@@ -201,6 +201,10 @@ impl Driver {
         }
     }
 
+    pub fn fail_disk(&mut self, broker: i32, path: &str) {
+        self.cluster.failed_disks.entry(NodeId(broker)).or_default().push(path.to_owned());
+    }
+
     pub fn step(&mut self, event: Event) {
         let mut events = std::collections::VecDeque::from([event]);
         while let Some(event) = events.pop_front() {
@@ -250,8 +254,9 @@ impl Driver {
             Action::TakeOver => Event::TakenOver(Ok(())),
             Action::Observe(entries, listed) => {
                 let mut cluster = self.cluster.clone();
-                cluster.listed =
-                    &(&(&listed | &cluster.cordoned) | &cluster.with_failed_disk) - &self.paused;
+                cluster.listed = &(&(&listed | &cluster.cordoned)
+                    | &cluster.failed_disks.keys().copied().collect())
+                    - &self.paused;
                 cluster.configs.retain(|key, _| entries.contains(key) && !self.lags);
                 self.observed_entries = entries.len();
                 Event::Observed(Ok(cluster))

@@ -7,6 +7,7 @@ mod obstacles;
 mod outdated;
 mod pacing;
 mod rebuild;
+mod removed_disks;
 mod replacements;
 mod restrictions;
 mod tenants;

@@ -240,7 +240,7 @@ fn own_replicas_leave_a_list_that_another_tool_has_edited() {
 }
 
 /// Broker 3 has two replicas on `/a`. The plan is older than both.
-fn remove_disk(disks: &[&str], change: fn(&mut Driver)) -> (Driver, TaskId) {
+pub fn remove_disk(disks: &[&str], change: impl FnOnce(&mut Driver)) -> (Driver, TaskId) {
     let mut driver = cluster_to_drain();
     driver.plan.clear();
     driver.cluster.disks.insert(NodeId(3), disks.iter().map(|it| (*it).to_owned()).collect());
@@ -438,7 +438,7 @@ fn removal_of_disk_fails_with_that_disk() {
         it.plan = vec![(partition(0), it.cluster.partitions[&partition(0)].replicas.clone())];
         (it.directories, it.holds_moves) = ([(NodeId(3), "/b".to_owned())].into(), true);
     });
-    driver.cluster.with_failed_disk.insert(NodeId(3));
+    driver.fail_disk(3, "/z");
     driver.pass(MINUTE);
     assert_eq!(driver.status(task).status, TaskStatus::Executing, "that was another disk");
     driver.cluster.partitions.values_mut().for_each(|it| it.directories.clear());
@@ -452,7 +452,7 @@ fn move_fails_with_the_disk_of_its_new_replica() {
     (driver.plan, driver.holds_moves) = (vec![(partition(0), vec![NodeId(2)])], true);
     let task = driver.task(throttled_removal()).id;
     driver.pass(4 * MINUTE);
-    driver.cluster.with_failed_disk.insert(NodeId(2));
+    driver.fail_disk(2, "/z");
     driver.cluster.partitions.get_mut(&partition(0)).unwrap().replicas.push(NodeId(2));
     driver.pass(MINUTE);
     assert_eq!(driver.status(task).status, TaskStatus::Executing, "it may not exist yet");
@@ -464,7 +464,7 @@ fn move_fails_with_the_disk_of_its_new_replica() {
 fn repair_of_only_some_offline_replicas_is_no_success() {
     for (leader, advice) in [(Some(NodeId(0)), "add a broker"), (None, "Do not start the broker")] {
         let mut driver = Driver::new(&[&NodeId::list(&[0, 3]), &NodeId::list(&[0, 1, 2, 3])]);
-        driver.cluster.with_failed_disk.insert(NodeId(3));
+        driver.fail_disk(3, "/z");
         driver.cluster.partitions.get_mut(&partition(1)).unwrap().leader = leader;
         driver.plan = vec![(partition(0), NodeId::list(&[0, 1]))];
         let task = driver.task(ClientRequest::Run(call(Request::FixOffline))).id;
@@ -477,7 +477,8 @@ fn repair_of_only_some_offline_replicas_is_no_success() {
 #[test]
 fn repair_of_half_a_partition_is_no_success() {
     let mut driver = Driver::new(&[&NodeId::list(&[0, 1, 2])]);
-    driver.cluster.with_failed_disk.extend([NodeId(1), NodeId(2)]);
+    driver.fail_disk(1, "/z");
+    driver.fail_disk(2, "/z");
     driver.plan = vec![(partition(0), NodeId::list(&[0, 3, 2]))];
     let task = driver.task(ClientRequest::Run(call(Request::FixOffline))).id;
     driver.pass(MINUTE);
@@ -491,7 +492,8 @@ fn own_topic_is_repaired_with_one_spare_broker() {
     let state = driver.cluster.partitions[&partition(0)].clone();
     driver.cluster.partitions.insert(own.clone(), state);
     driver.task(ClientRequest::Run(call(Request::Rebalance)));
-    driver.cluster.with_failed_disk.extend([NodeId(1), NodeId(2)]);
+    driver.fail_disk(1, "/z");
+    driver.fail_disk(2, "/z");
     driver.is_unwritable = true;
     driver.pass(MINUTE);
     assert_eq!(driver.cluster.partitions[&own].replicas, NodeId::list(&[0, 3, 1]));
@@ -501,7 +503,7 @@ fn own_topic_is_repaired_with_one_spare_broker() {
 fn broker_with_a_failed_disk_is_the_last_replacement() {
     for (failed, healthy) in [(0, 1), (1, 0)] {
         let mut driver = Driver::new(&[&[NodeId(3)]]);
-        driver.cluster.with_failed_disk.insert(NodeId(failed));
+        driver.fail_disk(failed, "/z");
         driver.task(ClientRequest::Run(removal()));
         driver.cluster.brokers.remove(&NodeId(2));
         driver.pass(MINUTE);

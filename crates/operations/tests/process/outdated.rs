@@ -294,9 +294,7 @@ fn notes_after(mut driver: Driver, request: Request, change: Change) -> String {
 fn failed_disk_needs_a_new_plan_for_offline_replicas() {
     let mut driver = cluster_to_drain();
     driver.plan.clear();
-    let notes = notes_after(driver, Request::FixOffline, |it| {
-        _ = it.cluster.with_failed_disk.insert(NodeId(3))
-    });
+    let notes = notes_after(driver, Request::FixOffline, |it| it.fail_disk(3, "/z"));
     assert!(notes.contains("more partitions need a change"), "{notes}");
 }
 

@@ -408,7 +408,10 @@ impl Cluster {
             metadata_directories: self.alive.get(&DRAINED).map(|_| directory).into_iter().collect(),
             lacks_fenced: false,
             disks: BTreeMap::new(),
-            with_failed_disk: with_failed_disk.clone(),
+            failed_disks: with_failed_disk
+                .iter()
+                .map(|id| (*id, vec!["/failed".to_owned()]))
+                .collect(),
             cordoned: BROKERS.into_iter().filter(|id| self.is_cordoned(*id)).collect(),
             can_cordon: self.alive.iter().copied().filter(|_| self.can_cordon).collect(),
             listed: self.alive.iter().copied().collect(),
