@@ -3,6 +3,7 @@
 //! Tests with processes leave the cores idle most of the time, but more of them at once would miss deadlines. So the steps
 //! here get the scheduler's idle priority: they lose their core whenever a test needs it.
 use crate::steps::target_directory;
+use crate::test_task::Size;
 use crate::tools;
 use std::fs::{self, File};
 use std::process::{Command, Stdio};
@@ -30,27 +31,30 @@ pub fn is_possible() -> bool {
 }
 
 /// Calls `foreground`. Meanwhile, these steps run one after the other. Returns when all have ended.
-pub fn run_during(steps: &[&str], foreground: impl FnOnce()) -> Vec<EndedStep> {
+pub fn run_during(steps: &[&str], size: Size, foreground: impl FnOnce()) -> Vec<EndedStep> {
     std::thread::scope(|scope| {
-        let background = scope.spawn(|| steps.iter().map(|step| run_step(step)).collect());
+        let background = scope.spawn(|| steps.iter().map(|step| run_step(step, size)).collect());
         foreground();
         background.join().expect("running a step does not panic")
     })
 }
 
-fn run_step(step: &str) -> EndedStep {
+fn run_step(step: &str, size: Size) -> EndedStep {
     let start = Instant::now();
-    let (output, result) = output_of(step).unwrap_or_else(|why| (String::new(), Err(why)));
+    let (output, result) = output_of(step, size).unwrap_or_else(|why| (String::new(), Err(why)));
     EndedStep { seconds: start.elapsed().as_secs(), output, result }
 }
 
-fn output_of(step: &str) -> Result<(String, Result<(), String>), String> {
+fn output_of(step: &str, size: Size) -> Result<(String, Result<(), String>), String> {
     let log = target_directory()?.join(format!("{step}.log"));
     let fault = |e: std::io::Error| format!("cannot run it with output to {}: {e}", log.display());
     let file = File::create(&log).map_err(fault)?;
     // This program, even after cargo has replaced its file.
     let mut command = with_idle_priority(&format!("/proc/{}/exe", std::process::id()));
-    command.args(["step", step]).stdin(Stdio::null());
+    command
+        .args(["step", step])
+        .args((size == Size::Short).then_some("--short"))
+        .stdin(Stdio::null());
     let status =
         command.stdout(file.try_clone().map_err(fault)?).stderr(file).status().map_err(fault)?;
     let output = String::from_utf8_lossy(&fs::read(&log).map_err(fault)?).into_owned();

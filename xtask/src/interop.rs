@@ -2,7 +2,7 @@
 use crate::test_programs::{self, ALL_FILES, Job, TestProgram};
 use crate::test_task::Size;
 use crate::tools::{self, Purpose};
-use crate::{maven, real_kafka, steps};
+use crate::{maven, real_kafka, slow_machine, steps};
 
 /// How many tests run at the same time. They mostly wait for timeouts, but starting a JVM uses a core for some seconds.
 const AT_ONCE: usize = 2;
@@ -94,14 +94,15 @@ pub const QUICK_VERSIONS: [&str; 2] = ["4.3.0", "4.4.0"];
 
 /// Runs this step of `cargo xtask test`.
 pub fn ci(size: Size) -> Result<(), String> {
-    if size == Size::All {
+    if size != Size::Quick {
         println!("left to `cargo xtask drills`: tests named like {DRILLS_ONLY:?}");
     }
     let jobs = jobs(size, |test| match size {
         Size::Quick => starts_with_any(test, &QUICK),
-        Size::All => !is_left_to_drills(test) && !starts_with_any(test, &TIMED),
+        Size::Short | Size::All => !is_left_to_drills(test) && !starts_with_any(test, &TIMED),
     })?;
-    test_programs::run(jobs, AT_ONCE, "interop")
+    let costly: &[&str] = if size == Size::Quick { &[] } else { &slow_machine::INTEROP };
+    test_programs::run(slow_machine::shorten(size, jobs, costly)?, AT_ONCE, "interop")
 }
 
 /// The tests that [`ci`] leaves out, because they measure time.

@@ -1,8 +1,9 @@
 //! A real Kubernetes API without containers. Its programs are built from their published Go modules, or installed from conda-forge.
 use crate::steps::{cargo, run, target_directory};
 use crate::test_programs::{self, ALL_FILES, Job};
+use crate::test_task::Size;
 use crate::tools::{self, Purpose};
-use crate::{maven, real_kafka};
+use crate::{maven, real_kafka, slow_machine};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -61,7 +62,7 @@ pub fn test(filters: &[&str]) -> Result<(), String> {
 }
 
 /// Runs this step of `cargo xtask test --all`.
-pub fn ci() -> Result<(), String> {
+pub fn ci(size: Size) -> Result<(), String> {
     let place = |job: &Job| IN_CI.iter().position(|it| job.name.starts_with(it));
     let mut jobs = jobs(&real_kafka::binary_under_test()?)?;
     if let Some(gone) = IN_CI.iter().find(|it| !jobs.iter().any(|job| job.name.starts_with(**it))) {
@@ -71,7 +72,11 @@ pub fn ci() -> Result<(), String> {
     jobs.retain(|it| place(it).is_some());
     jobs.sort_by_key(place);
     println!("left to `cargo xtask test-kube`: {} tests", all - jobs.len());
-    test_programs::run(jobs, AT_ONCE_IN_CI, "kube")
+    test_programs::run(
+        slow_machine::shorten(size, jobs, &slow_machine::KUBE)?,
+        AT_ONCE_IN_CI,
+        "kube",
+    )
 }
 
 /// A job for each test. Names have the form `file::function`.

@@ -19,6 +19,7 @@ mod real_kafka;
 mod schema;
 mod schema_json;
 mod sim;
+mod slow_machine;
 mod slow_syncs;
 mod steps;
 mod suites;
@@ -30,6 +31,7 @@ mod verify_schema;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use test_task::Size;
 use tools::Purpose;
 
 const USAGE: &str = "\
@@ -39,6 +41,8 @@ usage: cargo xtask TASK
                           leading controller is killed, then a broker; runs until Ctrl-C unless --once
   test [--all | STEP...]  what to run before a change is sent; with --all everything CI runs, or only
                           these steps as CI runs them; `test --list` names them
+  test --all --short-if-slow
+                          for CI: if the builds were slow, leaves out the most costly tests, and names them
   demo and test with --install
                           also install the tools that are missing
   drills [FILTER]...      all quorum tests with real Kafka, 20 rounds each, and those that CI leaves out;
@@ -102,7 +106,8 @@ fn main() -> ExitCode {
         }
         ["test", rest @ ..] => test_task::test(rest, install),
         // For `test`, which runs steps in the background.
-        ["step", name] => test_task::step(name),
+        ["step", name] => test_task::step(name, Size::All),
+        ["step", name, "--short"] => test_task::step(name, Size::Short),
         ["drills", rest @ ..] => interop::drills(rest),
         ["bench", "balancer", files @ ..] => balancer::bench(files),
         ["bench", rest @ ..] => real_kafka::bench(rest),

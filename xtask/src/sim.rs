@@ -1,4 +1,5 @@
 //! `cargo xtask sim`: runs the deterministic simulator with many seeds, in release mode.
+use crate::slow_machine;
 use crate::steps::{build_program, cargo, run, target_directory};
 use crate::test_task::Size;
 use std::process::Command;
@@ -26,18 +27,23 @@ pub fn sim(args: &[&str]) -> Result<(), String> {
 
 /// Runs this step of `cargo xtask test`. CI also checks that the simulator still finds each planted bug.
 pub fn ci(size: Size) -> Result<(), String> {
-    let mut known_bugs = cargo(&["test", "--release", "--workspace", "--test", "known_bugs"]);
-    known_bugs.args(["--test", OLD_SEEDS, "--features", MUTANTS]);
-    let (seeds, program) = match size {
-        Size::Quick => (QUICK_SEEDS, build_program("quorate-sim", &[])?),
-        Size::All => {
-            // Cargo builds the simulator for its tests. It contains the planted bugs, and none of them is enabled for the
-            // seeds.
-            let mut build = cargo(&[]);
-            build.args(known_bugs.get_args()).arg("--no-run");
-            run(build)?;
-            (CI_SEEDS, target_directory()?.join("release/quorate-sim"))
+    let mut tests = cargo(&["test", "--release", "--workspace", "--test", OLD_SEEDS]);
+    match size {
+        Size::Quick => {}
+        Size::Short => {
+            slow_machine::report("the simulator's planted bugs, and four fifths of its seeds")
         }
+        Size::All => _ = tests.args(["--test", "known_bugs", "--features", MUTANTS]),
+    }
+    let seeds = if size == Size::All { CI_SEEDS } else { QUICK_SEEDS };
+    let program = if size == Size::Quick {
+        build_program("quorate-sim", &[])?
+    } else {
+        // Cargo builds the simulator for its tests. If it contains the planted bugs, none of them is enabled for the seeds.
+        let mut build = cargo(&[]);
+        build.args(tests.get_args()).arg("--no-run");
+        run(build)?;
+        target_directory()?.join("release/quorate-sim")
     };
     println!("{seeds} seeds from {CI_START_SEED}");
     let start = CI_START_SEED.to_string();
@@ -54,6 +60,6 @@ pub fn ci(size: Size) -> Result<(), String> {
     if size == Size::Quick {
         return Ok(());
     }
-    known_bugs.args(["--", "--nocapture"]);
-    run(known_bugs)
+    tests.args(["--", "--nocapture"]);
+    run(tests)
 }

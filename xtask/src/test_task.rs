@@ -5,7 +5,7 @@ use crate::test_programs::{self, Job, TestProgram};
 use crate::tools::{self, Purpose};
 use crate::{
     background, codegen, demo, differential, dist, interop, kube, maven, python_client, real_kafka,
-    sim, suites, tidy, verify_schema,
+    sim, slow_machine, suites, tidy, verify_schema,
 };
 use std::time::Instant;
 
@@ -14,6 +14,8 @@ use std::time::Instant;
 pub enum Size {
     /// The most important parts, for a quick result.
     Quick,
+    /// What CI runs on a [slow machine](slow_machine).
+    Short,
     /// Everything that CI runs.
     All,
 }
@@ -73,7 +75,7 @@ const STEPS: &[Step] = &[
         is_quick: true,
         needs_kafka: false,
         during: &[],
-        run: |_| without_kafka("unit", |file| !SEARCHES.contains(&file) && !TIMED.contains(&file)),
+        run: |_| unit(),
     },
     Step {
         name: "searches",
@@ -81,7 +83,7 @@ const STEPS: &[Step] = &[
         is_quick: false,
         needs_kafka: false,
         during: WITH_RELEASE,
-        run: |_| without_kafka("searches", |file| SEARCHES.contains(&file)),
+        run: searches,
     },
     Step {
         name: "sim",
@@ -153,7 +155,7 @@ const STEPS: &[Step] = &[
         is_quick: false,
         needs_kafka: true,
         during: &[],
-        run: |_| suites::slice(),
+        run: kafkas_tests,
     },
     Step {
         name: "kube",
@@ -161,7 +163,7 @@ const STEPS: &[Step] = &[
         is_quick: false,
         needs_kafka: true,
         during: &[],
-        run: |_| kube::ci(),
+        run: kube::ci,
     },
     Step {
         name: "demo",
@@ -183,7 +185,7 @@ const STEPS: &[Step] = &[
 
 /// Runs the quick steps, all steps (`--all`), or the named ones as in CI. A quick run stops at the first failure. The
 /// other runs continue, because a run that takes an hour should report every failure. With `--install`, missing tools
-/// are installed first.
+/// are installed first. With `--short-if-slow`, a [slow machine](slow_machine) runs less.
 pub fn test(args: &[&str], install: bool) -> Result<(), String> {
     if args == ["--list"] {
         for step in STEPS {
@@ -192,14 +194,15 @@ pub fn test(args: &[&str], install: bool) -> Result<(), String> {
         }
         return Ok(());
     }
-    let names: &[&str] = if args == ["--all"] { &[] } else { args };
+    let may_shorten = args == ["--all", "--short-if-slow"];
+    let names: &[&str] = if args == ["--all"] || may_shorten { &[] } else { args };
     if let Some(unknown) = names.iter().find(|name| STEPS.iter().all(|s| s.name != **name)) {
         return Err(format!("no step {unknown:?}; `cargo xtask test --list` names them"));
     }
-    let size = if args.is_empty() { Size::Quick } else { Size::All };
+    let mut size = if args.is_empty() { Size::Quick } else { Size::All };
     let is_chosen = |step: &&Step| match size {
         Size::Quick => step.is_quick,
-        Size::All => names.is_empty() || names.contains(&step.name),
+        Size::Short | Size::All => names.is_empty() || names.contains(&step.name),
     };
     let chosen: Vec<&Step> = STEPS.iter().filter(is_chosen).collect();
     // Check this first, and not after twenty minutes.
@@ -213,11 +216,17 @@ pub fn test(args: &[&str], install: bool) -> Result<(), String> {
     let mut report = Report { count: chosen.len(), ..Report::default() };
     // A quick run stops at the first failure, so it keeps its order.
     for (steps, meanwhile) in schedule(&chosen, size == Size::All && background::is_possible()) {
+        if may_shorten
+            && steps[0].name == WITH_RELEASE[0]
+            && start.elapsed() > slow_machine::FIRST_STEPS_MAX
+        {
+            size = Size::Short;
+        }
         let names: Vec<&str> = meanwhile.iter().map(|it| it.name).collect();
         if !names.is_empty() {
             println!("in the background: {}", names.join(", "));
         }
-        let ended = background::run_during(&names, || {
+        let ended = background::run_during(&names, size, || {
             for step in steps {
                 report.begin(step);
                 let (start, result) = (Instant::now(), (step.run)(size));
@@ -239,16 +248,20 @@ pub fn test(args: &[&str], install: bool) -> Result<(), String> {
         return Err(format!("{}\n{times}", failures.join("\n")));
     }
     println!("all ok, {times}");
-    if size == Size::Quick {
-        println!("CI runs more: `cargo xtask test --all`");
+    match size {
+        Size::Quick => println!("CI runs more: `cargo xtask test --all`"),
+        Size::Short => println!(
+            "This machine was slow, so some tests were LEFT OUT, see above. `cargo xtask test --all` runs them"
+        ),
+        Size::All => {}
     }
     Ok(())
 }
 
 /// Runs one step as CI does, and prints only its own output.
-pub fn step(name: &str) -> Result<(), String> {
+pub fn step(name: &str, size: Size) -> Result<(), String> {
     let step = STEPS.iter().find(|it| it.name == name).ok_or(format!("no step {name:?}"))?;
-    (step.run)(Size::All)
+    (step.run)(size)
 }
 
 /// The steps in their order, in groups, each with the steps that run during it.
@@ -324,8 +337,23 @@ fn timed() -> Result<(), String> {
     test_programs::run(jobs, 1, "timed")
 }
 
-fn without_kafka(step: &str, is_chosen: fn(&str) -> bool) -> Result<(), String> {
-    test_programs::run(unit_jobs(is_chosen)?, UNIT_TESTS_AT_ONCE, step)
+fn unit() -> Result<(), String> {
+    let jobs = unit_jobs(|file| !SEARCHES.contains(&file) && !TIMED.contains(&file))?;
+    test_programs::run(jobs, UNIT_TESTS_AT_ONCE, "unit")
+}
+
+fn searches(size: Size) -> Result<(), String> {
+    let jobs = unit_jobs(|file| SEARCHES.contains(&file))?;
+    let jobs = slow_machine::shorten(size, jobs, &slow_machine::SEARCHES)?;
+    test_programs::run(jobs, UNIT_TESTS_AT_ONCE, "searches")
+}
+
+fn kafkas_tests(size: Size) -> Result<(), String> {
+    if size == Size::Short {
+        slow_machine::report("Kafka's own tests");
+        return Ok(());
+    }
+    suites::slice()
 }
 
 /// A job for each chosen file of tests. The tests with Kafka or Kubernetes, and those of the simulator, are other steps.
@@ -361,7 +389,7 @@ pub fn unit_jobs(is_chosen: impl Fn(&str) -> bool) -> Result<Vec<Job>, String> {
 fn jars(size: Size) -> Result<(), String> {
     match size {
         Size::Quick => real_kafka::fetch_kafka(&interop::QUICK_VERSIONS),
-        Size::All => real_kafka::fetch_kafka(&maven::INTEROP_VERSIONS),
+        Size::Short | Size::All => real_kafka::fetch_kafka(&maven::INTEROP_VERSIONS),
     }
 }
 
