@@ -102,8 +102,10 @@ fn recent_records_outlast_the_limit_of_the_size() {
     }
 }
 
-/// Cleans a log with three more snapshots. The first is from the future, and the second is a second old. Returns how many are left.
-fn left_after_snapshot_from_the_future(retention: Retention) -> usize {
+/// Cleans a log with three more snapshots. The first is from the future, and the second is a second old. Exactly those from
+/// `first_left` on must remain.
+#[track_caller]
+fn assert_cleanup_after_future_snapshot(retention: Retention, first_left: usize) {
     const NOW_MS: i64 = 4_000_000_000_000;
     let mut dir = open(&load_fixture("4.3.0/controller-1"), 1).unwrap();
     let OffsetAndEpoch { offset: first, epoch } = dir.log_end;
@@ -116,22 +118,22 @@ fn left_after_snapshot_from_the_future(retention: Retention) -> usize {
         id
     });
     clean(&mut dir.log, &dir.snapshots, retention, ids[2].offset, NOW_MS).unwrap();
-    dir.snapshots.list().unwrap().len()
+    assert_eq!(dir.snapshots.list().unwrap(), ids[first_left..]);
 }
 
 #[test]
 fn snapshot_from_the_future_does_not_stop_the_cleanup() {
     let retention =
         Retention { max_bytes: Some(1), max_ms: None, min_ms: Some(1_000), free_bytes: None };
-    assert_eq!(left_after_snapshot_from_the_future(retention), 2);
+    assert_cleanup_after_future_snapshot(retention, 1);
 }
 
 #[test]
 fn snapshot_from_the_future_is_as_old_as_the_next_one() {
-    for (max_ms, left) in [(999, 1), (1_000, 3)] {
+    for (max_ms, first_left) in [(999, 2), (1_000, 0)] {
         let retention =
             Retention { max_bytes: None, max_ms: Some(max_ms), min_ms: None, free_bytes: None };
-        assert_eq!(left_after_snapshot_from_the_future(retention), left, "{max_ms} ms");
+        assert_cleanup_after_future_snapshot(retention, first_left);
     }
 }
 
