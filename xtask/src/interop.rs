@@ -145,19 +145,9 @@ fn jobs(size: Size, is_chosen: impl Fn(&str) -> bool) -> Result<Vec<Job>, String
         Job { name, command }
     };
     let tests = program.tests()?;
-    check_names(&tests)?;
+    let listed = [&DRILLS_ONLY[..], &TIMED, &QUICK, &DRILLS].concat();
+    test_programs::check_list(&listed, file!(), |name| tests.iter().any(|it| it.contains(name)))?;
     Ok(tests.into_iter().filter(|it| is_chosen(it)).map(job).collect())
-}
-
-/// A renamed test must not silently leave its list.
-fn check_names(tests: &[String]) -> Result<(), String> {
-    let names = [&DRILLS_ONLY[..], &TIMED, &QUICK, &DRILLS].concat();
-    let unknown =
-        Vec::from_iter(names.iter().filter(|name| !tests.iter().any(|it| it.contains(*name))));
-    if unknown.is_empty() {
-        return Ok(());
-    }
-    Err(format!("no test is named like {unknown:?}; correct the lists in {}", file!()))
 }
 
 /// Whether this is the program with the tests that start Kafka.

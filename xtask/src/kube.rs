@@ -65,9 +65,8 @@ pub fn test(filters: &[&str]) -> Result<(), String> {
 pub fn ci(size: Size) -> Result<(), String> {
     let place = |job: &Job| IN_CI.iter().position(|it| job.name.starts_with(it));
     let mut jobs = jobs(&real_kafka::binary_under_test()?)?;
-    if let Some(gone) = IN_CI.iter().find(|it| !jobs.iter().any(|job| job.name.starts_with(**it))) {
-        return Err(format!("no test of kube-tests begins with {gone}"));
-    }
+    let exists = |name: &str| jobs.iter().any(|it| it.name.starts_with(name));
+    test_programs::check_list(&IN_CI, file!(), exists)?;
     let all = jobs.len();
     jobs.retain(|it| place(it).is_some());
     jobs.sort_by_key(place);

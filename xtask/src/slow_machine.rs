@@ -1,7 +1,7 @@
 //! What CI leaves out on a machine that is too slow for everything.
 //!
 //! CI's machines differ in speed by a factor of 2.5, and the slowest need more than its 90 minutes. Each part that is left out is printed.
-use crate::test_programs::Job;
+use crate::test_programs::{Job, check_list};
 use crate::test_task::Size;
 use std::time::Duration;
 
@@ -36,10 +36,7 @@ pub fn report(what: &str) {
 
 /// In a short run, removes the jobs whose names begin like one of these. In any run, a name without a job is an error.
 pub fn shorten(size: Size, mut jobs: Vec<Job>, names: &[&str]) -> Result<Vec<Job>, String> {
-    if let Some(gone) = names.iter().find(|name| !jobs.iter().any(|it| it.name.starts_with(**name)))
-    {
-        return Err(format!("no test of CI begins with {gone}; correct the list in {}", file!()));
-    }
+    check_list(names, file!(), |name| jobs.iter().any(|it| it.name.starts_with(name)))?;
     if size == Size::Short {
         let is_named = |job: &mut Job| names.iter().any(|it| job.name.starts_with(it));
         jobs.extract_if(.., is_named).for_each(|it| report(&it.name));

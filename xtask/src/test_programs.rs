@@ -84,6 +84,14 @@ pub fn build_command() -> Command {
     build
 }
 
+/// Fails if a list in `file` names a test that does not exist. A renamed test must not silently leave its list.
+pub fn check_list(names: &[&str], file: &str, exists: impl Fn(&str) -> bool) -> Result<(), String> {
+    match names.iter().find(|it| !exists(it)) {
+        Some(gone) => Err(format!("no test is named like {gone}; correct the list in {file}")),
+        None => Ok(()),
+    }
+}
+
 /// Runs a [`build_command`], and returns its programs.
 pub fn built_by(build: Command) -> Result<Vec<TestProgram>, String> {
     let mut found = Vec::new();
