@@ -52,7 +52,7 @@ impl Observation {
     ) -> Result<Observation, ModelError> {
         let cluster = to_model(state, meter, capacities)?;
         let (mut moving, mut below_min_isr) = (Vec::new(), Vec::new());
-        let (mut without_leader, mut out_of_sync) = (Vec::new(), Vec::new());
+        let mut without_leader = Vec::new();
         let topics = state.topics.iter();
         let partitions =
             topics.flat_map(|(name, it)| it.partitions.iter().map(move |it| (name, it)));
@@ -66,10 +66,7 @@ impl Observation {
             if min_in_sync.get(topic).is_some_and(|min| partition.isr.len() < *min) {
                 below_min_isr.push(number);
             }
-            let lagging = partition.replicas.iter().filter(|it| !partition.isr.contains(it));
-            out_of_sync.extend(lagging.map(|id| (number, *id)));
         }
-        out_of_sync.sort_unstable();
         let during_moves = moving.first().map(|_| to_model_during_moves(state, meter, capacities));
         Ok(Observation {
             sizing: Sizing::of(&cluster, plans),
@@ -79,7 +76,7 @@ impl Observation {
             without_leader,
             observed_ms: wall_ms(),
             controller: state.controller,
-            out_of_sync,
+            out_of_sync: state.out_of_sync(),
             moving,
             below_min_isr,
             forecast_errors: None,

@@ -95,6 +95,21 @@ fn dead_disk_counts_only_with_replicas() {
 }
 
 #[test]
+fn failure_counts_while_its_replicas_are_moved_away() {
+    let during = |after: &Cluster, current: &Cluster| {
+        found_with(&Facts { current, ..facts(after) }, &Rules::default())
+    };
+    let (after, current) = (with_disks(&[(1.0, 0)], false), with_disks(&[(1.0, 1)], false));
+    assert_eq!(during(&after, &current), [Problem::DeadDisk(NodeId(1), "/b".to_owned())]);
+    let mut small = with_dead(NodeId(4));
+    small.capacities.push(1000.0);
+    let mut current = small.clone();
+    small.add("moves", load(1.0), &[0]);
+    current.add("moves", load(1.0), &[0, 4]);
+    assert_eq!(during(&small.build(), &current.build()), [Problem::DeadBroker(NodeId(4))]);
+}
+
+#[test]
 fn full_disk_is_found_next_to_an_empty_one() {
     let full = Problem::FullDisk(NodeId(1), "/b".to_owned());
     let cluster = with_disks(&[(45.0, 1), (45.0, 1), (1.0, 0)], true);

@@ -117,14 +117,22 @@ impl ObservedCluster {
         broker: NodeId,
         path: &String,
     ) -> bool {
-        // Its broker may not have created it yet.
-        let is_new = partition.adding.contains(&broker)
-            && !partition.in_sync.contains(&broker)
-            && partition.leader.is_some();
+        let ObservedPartition { adding, in_sync, leader, .. } = partition;
         self.failed_disks.get(&broker).is_some_and(|it| it.contains(path))
             && self.is_on_failed_disk(partition, broker)
-            && !is_new
+            && !is_new_replica(broker, adding, in_sync, *leader)
     }
+}
+
+/// Whether a broker may not have created its replica yet, and the leader has all records that it could have. Such a replica is
+/// missing from the broker's list without being on a failed disk.
+pub fn is_new_replica(
+    broker: NodeId,
+    adding: &[NodeId],
+    in_sync: &[NodeId],
+    leader: Option<NodeId>,
+) -> bool {
+    adding.contains(&broker) && !in_sync.contains(&broker) && leader.is_some()
 }
 
 /// A registered broker.

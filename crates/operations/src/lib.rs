@@ -69,6 +69,7 @@ mod waiting;
 pub use cluster::{
     CORDONED_DIRECTORIES, ConfigKey, DISK_RATE, FOLLOWER_RATE, FOLLOWER_REPLICAS, LEADER_RATE,
     LEADER_REPLICAS, ObservedBroker, ObservedCluster, ObservedPartition, TopicPartition,
+    is_new_replica,
 };
 pub use cordon::own_cordons;
 pub use event::{

@@ -163,12 +163,18 @@ pub(crate) fn result_holds(contents: &Contents, task: TaskId, cluster: &Observed
         return is_last;
     }
     let request = &approval.call.parameters.request;
+    // The last list of such a broker lacks the replicas that it has got since.
+    let is_silent = |id: &NodeId| {
+        !cluster.listed.contains(id)
+            && cluster.partitions.values().any(|it| it.replicas.contains(id))
+    };
     let is_undisturbed = match request {
         // Other operations do not matter, unless they have added the brokers again.
         Request::RemoveBrokers(ids) => {
             let removed = Restricted::new(contents).removed;
             ids.iter().all(|id| removed.contains_key(id) || !cluster.brokers.contains_key(id))
         }
+        Request::RemoveDisks(disks) if disks.iter().any(|(id, _)| is_silent(id)) => false,
         _ => is_last && is_as_left(contents, operation, cluster),
     };
     is_undisturbed

@@ -7,6 +7,7 @@ use quorate_balancer::{
     Broker, BrokerState, Cluster, ClusterBuilder, Load, ModelError, NewPartition,
 };
 use quorate_base::NodeId;
+use quorate_operations::is_new_replica;
 use std::collections::{BTreeMap, BTreeSet};
 
 const MB: f64 = 1024.0 * 1024.0;
@@ -100,7 +101,8 @@ fn model_with(
             let disk = |broker: &NodeId| {
                 let known = disks.get(&(*broker, name.as_str(), index)).copied();
                 // A failed disk does not list its replicas, and a new replica may not be listed yet.
-                let is_new = partition.adding.contains(broker) && !partition.isr.contains(broker);
+                let PartitionInfo { adding, isr, leader, .. } = partition;
+                let is_new = is_new_replica(*broker, adding, isr, *leader);
                 let failed = || dead_disks.get(broker).copied().filter(|_| !is_new);
                 known.or_else(failed).unwrap_or(0)
             };

@@ -124,8 +124,8 @@ impl ClusterState {
     pub fn out_of_sync(&self) -> Vec<(u32, NodeId)> {
         let mut all = Vec::new();
         for (number, it) in (0..).zip(self.topics.values().flat_map(|it| &it.partitions)) {
-            let lagging = it.target().into_iter().filter(|id| !it.isr.contains(id));
-            all.extend(lagging.map(|id| (number, id)));
+            let lagging = it.replicas.iter().filter(|id| !it.isr.contains(id));
+            all.extend(lagging.map(|id| (number, *id)));
         }
         all.sort_unstable();
         all

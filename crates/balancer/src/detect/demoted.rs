@@ -19,7 +19,7 @@ pub(super) fn demoted_brokers(facts: &Facts<'_>, findings: &mut Vec<Finding>) {
             let is_behind = facts.out_of_sync.binary_search(&(partition, id)).is_ok();
             can_lead[usize::from(*it)] && !is_behind
         };
-        // The model only guesses the leader of a partition that is being reassigned.
+        // A repair would leave out a partition that is being reassigned.
         let is_moving = facts.moving.binary_search(&partition).is_ok();
         if !is_moving && replicas.replicas.iter().any(can_replace) {
             led[usize::from(replicas.leader_broker())] += 1;

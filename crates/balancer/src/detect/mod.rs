@@ -194,8 +194,10 @@ pub fn detect(facts: &Facts<'_>, rules: &Rules) -> Vec<Finding> {
     let cluster = facts.cluster;
     let usage = Usage::of(cluster, &cluster.placement);
     let mut findings = Vec::new();
-    dead_brokers(cluster, &usage, &mut findings);
-    disks(cluster, &usage, &rules.plans, &mut findings);
+    // A replica is offline until its move has ended, and that move may need it.
+    dead_brokers(facts.current, &mut findings);
+    dead_disks(facts.current, &mut findings);
+    full_disks(cluster, &usage, &rules.plans, &mut findings);
     demoted::demoted_brokers(facts, &mut findings);
     violated_goals(cluster, &rules.plans, &mut findings);
     slow::slow_brokers(facts, &mut findings);
@@ -211,20 +213,30 @@ fn brokers(cluster: &Cluster) -> impl Iterator<Item = (BrokerIndex, NodeId, bool
     (0..).zip(&cluster.brokers).map(broker)
 }
 
-fn dead_brokers(cluster: &Cluster, usage: &Usage, findings: &mut Vec<Finding>) {
-    for (index, id, is_alive) in brokers(cluster) {
-        let replicas = usage.get(index, Figure::Replicas);
-        if !is_alive && replicas > 0.0 {
+fn dead_brokers(cluster: &Cluster, findings: &mut Vec<Finding>) {
+    let mut replicas = vec![0u32; cluster.brokers.len()];
+    cluster.placement.brokers.iter().for_each(|it| replicas[usize::from(*it)] += 1);
+    for ((_, id, is_alive), replicas) in brokers(cluster).zip(replicas) {
+        if !is_alive && replicas > 0 {
             let details = format!("{replicas} replicas are offline");
             findings.push(Finding { problem: Problem::DeadBroker(id), details });
         }
     }
 }
 
-/// Failed disks with replicas, and full disks whose broker has room on others.
-fn disks(cluster: &Cluster, usage: &Usage, settings: &Settings, findings: &mut Vec<Finding>) {
+/// A disk of a running broker, with what is on it.
+struct UsedDisk<'a> {
+    broker: BrokerIndex,
+    id: NodeId,
+    disk: &'a crate::Disk,
+    replicas: u32,
+    used_mb: f64,
+}
+
+/// The disks of running brokers. Empty if no broker has several.
+fn used_disks(cluster: &Cluster) -> Vec<UsedDisk<'_>> {
     if brokers(cluster).all(|(index, ..)| cluster.disks_of(index).len() < 2) {
-        return;
+        return Vec::new();
     }
     let mut content = vec![(0u32, 0.0f64); cluster.disks.len()];
     for (slot, broker) in (0..).zip(&cluster.placement.brokers) {
@@ -235,34 +247,42 @@ fn disks(cluster: &Cluster, usage: &Usage, settings: &Settings, findings: &mut V
             *used_mb += f64::from(cluster.loads[partition as usize].size_mb);
         }
     }
-    let mut full = Vec::new();
-    for (index, id, _) in brokers(cluster).filter(|(_, _, is_alive)| *is_alive) {
-        let all = cluster.disk_mb(index) * settings.disk_max;
-        let has_room = usage.get(index, Figure::Disk) <= all;
-        for (disk, (replicas, used_mb)) in
-            cluster.disks_of(index).iter().zip(&content[cluster.first_disk(index)..])
-        {
-            let path = || disk.path.clone();
-            if !disk.is_alive && *replicas > 0 {
-                let others = cluster
-                    .disks_of(index)
-                    .iter()
-                    .filter(|it| !it.is_alive && it.path != disk.path);
-                let others =
-                    String::from_iter(others.map(|it| {
-                        format!("; {} has failed too, and may have some of them", it.path)
-                    }));
-                let details = format!("{replicas} replicas are offline{others}");
-                findings.push(Finding { problem: Problem::DeadDisk(id, path()), details });
-            }
-            let share = used_mb / disk.capacity_mb;
-            if disk.is_alive && has_room && disk.capacity_mb > 0.0 && share > settings.disk_max {
-                let details = format!("{:.0} % are used", share * 100.0);
-                full.push(Finding { problem: Problem::FullDisk(id, path()), details });
-            }
+    let mut all = Vec::new();
+    for (broker, id, _) in brokers(cluster).filter(|(_, _, is_alive)| *is_alive) {
+        let disks = cluster.disks_of(broker).iter().zip(&content[cluster.first_disk(broker)..]);
+        for (disk, &(replicas, used_mb)) in disks {
+            all.push(UsedDisk { broker, id, disk, replicas, used_mb });
         }
     }
-    findings.append(&mut full);
+    all
+}
+
+/// Failed disks with replicas.
+fn dead_disks(cluster: &Cluster, findings: &mut Vec<Finding>) {
+    for UsedDisk { broker, id, disk, replicas, .. } in used_disks(cluster) {
+        if disk.is_alive || replicas == 0 {
+            continue;
+        }
+        let others = cluster.disks_of(broker).iter();
+        let others = others.filter(|it| !it.is_alive && it.path != disk.path);
+        let others =
+            others.map(|it| format!("; {} has failed too, and may have some of them", it.path));
+        let details = format!("{replicas} replicas are offline{}", String::from_iter(others));
+        findings.push(Finding { problem: Problem::DeadDisk(id, disk.path.clone()), details });
+    }
+}
+
+/// Full disks whose broker has room on others.
+fn full_disks(cluster: &Cluster, usage: &Usage, settings: &Settings, findings: &mut Vec<Finding>) {
+    for UsedDisk { broker, id, disk, used_mb, .. } in used_disks(cluster) {
+        let all = cluster.disk_mb(broker) * settings.disk_max;
+        let has_room = usage.get(broker, Figure::Disk) <= all;
+        let share = used_mb / disk.capacity_mb;
+        if disk.is_alive && has_room && disk.capacity_mb > 0.0 && share > settings.disk_max {
+            let details = format!("{:.0} % are used", share * 100.0);
+            findings.push(Finding { problem: Problem::FullDisk(id, disk.path.clone()), details });
+        }
+    }
 }
 
 fn violated_goals(cluster: &Cluster, settings: &Settings, findings: &mut Vec<Finding>) {

@@ -275,7 +275,11 @@ impl Driver {
                 configs.retain(|key, _| entries.contains(key) && !self.lags);
                 Event::Observed(Ok(ObservedCluster { partitions, configs, ..Default::default() }))
             }
-            Action::Inspect(number) => Event::Inspected(number, Ok(self.cluster.clone())),
+            Action::Inspect(number) => {
+                let listed =
+                    &BTreeSet::from_iter(self.cluster.brokers.keys().copied()) - &self.paused;
+                Event::Inspected(number, Ok(ObservedCluster { listed, ..self.cluster.clone() }))
+            }
             Action::Send(requests) => {
                 let responses = requests.iter().map(|it| self.execute_request(it)).collect();
                 self.sent.extend(requests);

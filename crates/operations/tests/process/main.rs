@@ -2,6 +2,7 @@
 #![forbid(unsafe_code)]
 
 mod cordons;
+mod disk_walk;
 mod driver;
 mod obstacles;
 mod outdated;
