@@ -6,7 +6,7 @@ use crate::partition_change::PartitionContext;
 use crate::{ControllerConfig, Draft};
 use quorate_base::{NodeId, Uuid};
 use quorate_config::trimmed;
-use quorate_metadata::{ConfigResource, Found, Image, Partition, Str, Topic};
+use quorate_metadata::{Broker, ConfigResource, Found, Image, Partition, Str, Topic};
 use quorate_protocol::features::MetadataVersion;
 
 /// An image, with this controller's settings as a fallback for the dynamic ones.
@@ -100,9 +100,9 @@ impl<'a> ClusterView<'a> {
     }
 
     /// The directory for a new replica on a broker: the broker's only one, or "unassigned" if it has several, or
-    /// "migrating" if it is older than directory ids. Unregistered brokers are rejected elsewhere.
+    /// "migrating" if it is older than directory ids or runs in ZooKeeper mode. Unregistered brokers are rejected elsewhere.
     pub fn default_directory(&self, broker: NodeId) -> Uuid {
-        match self.image.cluster.broker(broker).map(|it| it.directories.as_slice()) {
+        match self.image.cluster.broker(broker).map(usable_directories) {
             None => Uuid::DIR_UNASSIGNED,
             Some([]) => Uuid::DIR_MIGRATING,
             Some([only]) => *only,
@@ -194,7 +194,13 @@ pub fn has_directory_online(image: &Image, partition: &Partition, broker: NodeId
     let directory = partition.directory_on(broker);
     registration
         .zip(directory)
-        .is_some_and(|(it, directory)| directory_is_online(directory, &it.directories))
+        .is_some_and(|(it, directory)| directory_is_online(directory, usable_directories(it)))
+}
+
+/// A broker in ZooKeeper mode registers directories, but never reports which one has a replica. After it has got a new disk, its
+/// replicas would count as offline for good.
+fn usable_directories(broker: &Broker) -> &[Uuid] {
+    if broker.is_migrating_zk_broker { &[] } else { &broker.directories }
 }
 
 /// True unless the directory is known to be offline. A broker without directories was registered before directory ids

@@ -202,6 +202,7 @@ impl Controller {
             raft,
             is_active: self.is_active(),
             refused_copies: self.migration.refused_copies,
+            heard_zookeeper_brokers: self.heard_zookeeper_brokers(),
             acls_loaded: self.acls_loaded,
         }
     }
@@ -212,6 +213,7 @@ impl Controller {
         (view.offset, view.is_active, view.acls_loaded) == now
             && view.raft == *raft
             && view.refused_copies == self.migration.refused_copies
+            && view.heard_zookeeper_brokers == self.heard_zookeeper_brokers()
     }
 
     /// Handles one event and appends the resulting actions, in order. `next_offset` is raft's log end, `raft` its

@@ -6,7 +6,7 @@ use crate::apis::{Effect, Handler, effect, handler};
 use crate::contained::contained;
 use crate::env::allowed;
 use crate::{ControllerConfig, Operation, RaftView, RequestContext, Resource, dispatch};
-use quorate_base::Offset;
+use quorate_base::{NodeId, Offset};
 use quorate_metadata::Image;
 use quorate_protocol::{AnyResponse, ControllerRequest, ErrorCode};
 use std::sync::Arc;
@@ -25,6 +25,8 @@ pub struct ReadView {
     pub is_active: bool,
     /// How many copies of the metadata in ZooKeeper this process has refused.
     pub refused_copies: u64,
+    /// The brokers in ZooKeeper mode that have sent a heartbeat since this node became active, or since its copy.
+    pub heard_zookeeper_brokers: Vec<NodeId>,
     pub(crate) acls_loaded: bool,
 }
 

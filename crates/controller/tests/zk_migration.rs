@@ -2,11 +2,12 @@
 
 use crate::world::{SESSION, Wants, World, broker, config, error};
 use quorate_base::{NodeId, Uuid};
+use quorate_controller::cluster_view::has_directory_online;
 use quorate_controller::{ControllerConfig, Event};
 use quorate_metadata::{Image, ZkMigration, ZooKeeperCopy};
 use quorate_protocol::messages::update_features_request::FeatureUpdateKey;
 use quorate_protocol::messages::*;
-use quorate_protocol::records::{PartitionRecord, TopicRecord};
+use quorate_protocol::records::{PartitionChangeRecord, PartitionRecord, TopicRecord};
 use quorate_protocol::{AnyResponse, ControllerRequest, ErrorCode, MetadataRecord};
 use std::time::Duration;
 
@@ -229,4 +230,32 @@ fn setting_that_stops_zookeeper_brokers_is_refused() {
             assert_eq!(error(it.responses[0].error_code), expected);
         }
     }
+}
+
+#[test]
+fn view_names_the_brokers_that_have_sent_a_heartbeat() {
+    let (mut world, [_, (id, epoch)]) = copied();
+    let before = world.controller.read_view(world.raft.clone());
+    assert_eq!(before.heard_zookeeper_brokers, []);
+    world.beat(id, epoch, Wants::Nothing);
+    assert!(!world.controller.is_current(&before, &world.raft));
+    assert_eq!(world.controller.read_view(world.raft.clone()).heard_zookeeper_brokers, [id]);
+}
+
+#[test]
+fn broker_in_zookeeper_mode_can_lead_with_a_new_disk() {
+    let (mut world, _) = copied();
+    world.create_topic("new", &[11, 12]);
+    let mut image = world.controller.committed().clone();
+    assert_eq!(world.partition("new").directory_on(NodeId(12)), Some(Uuid::DIR_MIGRATING));
+    // Kafka's controller stores the directory.
+    let topic_id = image.topics.by_name("new").unwrap().id;
+    let directories = vec![Uuid::from_u128(991), Uuid::from_u128(992)];
+    let directories = Some(directories);
+    let change =
+        PartitionChangeRecord { topic_id, partition_id: 0, directories, ..Default::default() };
+    image.apply(&change.into()).unwrap();
+    let partition = image.topics.partition(topic_id, 0).unwrap();
+    assert_eq!(partition.directory_on(NodeId(12)), Some(Uuid::from_u128(992)));
+    assert!(has_directory_online(&image, partition, NodeId(12)));
 }

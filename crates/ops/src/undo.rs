@@ -33,9 +33,10 @@ const TIMEOUT_MS: i32 = 60_000;
 const RECORDS_MAX: usize = quorate_controller::MAX_RECORDS_PER_USER_OP;
 /// How many topics, entities or partitions are in one request. A topic has fewer than 40 settings.
 const RESOURCES_MAX: usize = RECORDS_MAX / 40;
-/// `config_operation` of a request that sets or deletes a value.
+/// `config_operation` of a request that sets a value.
 const SET: i8 = 0;
-const DELETE: i8 = 1;
+/// `config_operation` of a request that deletes a value.
+pub const DELETE: i8 = 1;
 /// `permission_type` of an ACL that denies.
 const DENY: i8 = 2;
 /// `resource_type` and `pattern_type` of an ACL on exactly one topic.

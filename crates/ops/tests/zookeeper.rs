@@ -64,6 +64,8 @@ fn new_quorum_beside_a_leftover_copy_is_stopped() {
         let (found, ..) = world.check(Severity::Refusal);
         assert_eq!(found.len(), usize::from(refused), "{found:?}");
         assert!(found.iter().all(|it| it.contains("Stop its controllers now")), "{found:?}");
+        // A quorum that has made a copy is only old. The znode keeps it from overwriting ZooKeeper.
+        assert_eq!(found.concat().contains("delete /migration"), state == BEFORE_COPY, "{found:?}");
     }
 }
 

@@ -356,3 +356,22 @@ fn recovered_quorum_that_takes_no_control_can_be_given_up() {
     stop_controllers(&mut world);
     assert!(writes(&mut rollback, 2, &world));
 }
+
+/// The broker that responds has no metadata, so it lists no other.
+#[test]
+fn rollback_without_a_quorum_waits_for_a_broker_that_may_run_in_kraft_mode() {
+    let mut world = world(DUAL_WRITE);
+    stop_controllers(&mut world);
+    let mut has_seen_it = Rollback::new(true);
+    step(&mut has_seen_it, 0, &world);
+    world.zookeeper.brokers.remove(&NodeId(2));
+    world.brokers.remove(&NodeId(2));
+    assert!(!writes(&mut Rollback::new(true), 0, &world));
+    assert!(writes(&mut has_seen_it, 1, &world), "it has stopped in ZooKeeper mode");
+    let without = |id| Rollback::new(true).without_brokers([NodeId(id)].into());
+    assert!(writes(&mut without(2), 0, &world));
+    let (next, text) = step(&mut without(77), 0, &world);
+    assert!(next == RollbackStep::Wait && text.contains("broker 77 has no replicas"), "{text}");
+    world.zookeeper.controller = Some(ControllerNode { id: NodeId(1), kraft_epoch: None });
+    assert!(!writes(&mut Rollback::new(true), 0, &world), "somebody has deleted /controller");
+}

@@ -1,6 +1,7 @@
 //! Keeps the brokers in ZooKeeper mode up to date. Each has its own link, so that none waits for another.
 
 use crate::event::Out;
+use crate::own_brokers::OwnBrokers;
 use crate::problem::{Problem, some_of};
 use crate::request::{DELETED, error_name, live_brokers};
 use crate::{
@@ -55,6 +56,8 @@ struct Link {
     failed_creations: u32,
     /// Whether the broker's current process has reported a storage error.
     has_failed_disk: bool,
+    /// Its next round waits for a look at the brokers in ZooKeeper.
+    awaits_znode: bool,
     problem: Problem,
 }
 
@@ -113,7 +116,30 @@ impl Brokers {
     /// When the next pause ends.
     pub(crate) fn next_timeout(&self) -> Option<Time> {
         let waiting = self.links.values().filter(|it| it.round.is_none() && !it.registration.1);
-        waiting.filter_map(|it| it.pause).map(|(end, _)| end).min()
+        waiting.filter(|it| !it.awaits_znode).filter_map(|it| it.pause).map(|(end, _)| end).min()
+    }
+
+    /// Whether a broker waits for [`Brokers::on_znodes`].
+    pub(crate) fn awaits_znodes(&self) -> bool {
+        self.links.values().any(|it| it.awaits_znode)
+    }
+
+    /// The brokers in ZooKeeper were read. Those that are still missing wait for another look.
+    pub(crate) fn on_znodes(
+        &mut self,
+        now: Time,
+        config: &DriverConfig,
+        (image, own): (&Image, &OwnBrokers),
+        out: &mut Out<'_>,
+    ) {
+        for (id, link) in self.links.iter_mut().filter(|(_, it)| it.awaits_znode) {
+            if !image.cluster.broker(*id).is_some_and(|it| own.is_listed(it, &config.listener)) {
+                let why = "ZooKeeper does not list it at its address. It may have lost its session. If that lasts, compare its \
+                           zookeeper.connect and controller.quorum.voters with those of the controllers: it may belong to the \
+                           original or a copy of this cluster";
+                link.fail(now, *id, why, out);
+            }
+        }
     }
 
     /// Sends the next request to each broker that is not busy.
@@ -121,7 +147,7 @@ impl Brokers {
         &mut self,
         now: Time,
         config: &DriverConfig,
-        image: &Image,
+        (image, own): (&Image, &OwnBrokers),
         out: &mut Out<'_>,
     ) {
         let is_gone = |id: &NodeId, _: &mut Link| {
@@ -134,8 +160,12 @@ impl Brokers {
             let link = self.links.entry(broker.id).or_insert_with(new);
             link.follow_registration(broker, out);
             // Only a broker that is known to run gets the full state.
-            let may_begin = link.is_in_step || !broker.fenced;
-            if link.round.is_none() && may_begin && link.pause.is_none_or(|(end, _)| end <= now) {
+            let may_begin = link.is_in_step || !broker.fenced && own.has_heard(broker.id);
+            let is_due =
+                link.round.is_none() && may_begin && link.pause.is_none_or(|(end, _)| end <= now);
+            link.awaits_znode =
+                is_due && !link.is_in_step && !own.is_listed(broker, &config.listener);
+            if is_due && !link.awaits_znode {
                 link.begin_round(broker.id, image, &self.stored);
             }
             let Some(round) = link.round.as_mut().filter(|it| it.sent.is_none()) else { continue };

@@ -189,7 +189,7 @@ fn conflict(
         (None, _) if is_copied && is_no_rollback && !is_vacant => Some(
             "/controller was deleted while brokers run in KRaft mode, and a broker in ZooKeeper mode may have taken control. \
              ZooKeeper gets no more changes. Keep the directories of the controllers: they have the current metadata. Restart \
-             all brokers in KRaft mode, and end the migration"
+             all brokers in KRaft mode, and end the migration. First run `quorate migrate-zk check`: it names what that loses"
                 .to_owned(),
         ),
         // The brokers may have changed anything since then. This quorum would undo that, and they would set logs aside.

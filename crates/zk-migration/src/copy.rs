@@ -1,5 +1,6 @@
 //! When the metadata in ZooKeeper may be copied, and the records of the copy.
 
+use crate::own_brokers::has_address;
 use crate::passwords::is_password;
 use crate::problem::some_of;
 use crate::{DriverConfig, QuorumState};
@@ -46,8 +47,7 @@ pub(crate) fn obstacle(
     }
     // A cluster that was cloned for a rehearsal has the same cluster id and broker ids. Only its addresses differ.
     let strangers = zookeeper.brokers.iter().filter(|(id, node)| {
-        let registered = cluster.broker(**id).and_then(|it| it.listener(listener));
-        registered.map(|it| (it.host.as_str(), it.port)) != node.listener(listener)
+        !cluster.broker(**id).is_some_and(|it| has_address(node, it, listener))
     });
     if let Some(ids) = some_of(strangers.map(|(id, _)| id)) {
         return Some(format!(

@@ -11,14 +11,14 @@ use crate::brokers::Brokers;
 use crate::control::{self, Claim, Forbidden};
 use crate::event::Out;
 use crate::mirror::{self, Mirror};
+use crate::own_brokers::OwnBrokers;
 use crate::problem::{Problem, some_of};
 use crate::refusals::Refusals;
 use crate::tree::{LOG_IN, all_parts, control_parts, to_znodes};
-use crate::{Action, CallId, Event, PasswordCipher, QuorumState, Status, Tree, WriteError, copy};
+use crate::{Action, CallId, DriverConfig, Event, QuorumState, Status, Tree, WriteError, copy};
 use quorate_base::{Epoch, LogLevel, NodeId, Now, Offset, Prng, Time};
 use quorate_config::ZK_MIGRATION_FLAG as FLAG;
-use quorate_metadata::{Image, Str, ZkMigration};
-use quorate_protocol::MetadataRecord;
+use quorate_metadata::{Image, ZkMigration};
 use quorate_zookeeper::{ClusterState, Write, path};
 use std::time::Duration;
 
@@ -30,28 +30,6 @@ const PAUSE_PER_READ: u32 = 4;
 const HAND_OVER_AFTER: Duration = Duration::from_secs(15);
 /// The longest term of such a leader, with the timeouts of its calls.
 const FAILED_TERM_MAX: Duration = Duration::from_secs(60);
-
-/// The settings of the driver.
-pub struct DriverConfig {
-    /// `node.id`.
-    pub node_id: NodeId,
-    /// The cluster id, as formatted.
-    pub cluster_id: String,
-    /// The listener on which brokers get requests.
-    pub listener: Str,
-    /// Whether this controller checks ACLs.
-    pub has_authorizer: bool,
-    /// Whether the log of an idle leader grows.
-    pub has_no_ops: bool,
-    /// Converts the passwords in the settings of brokers.
-    pub cipher: Box<dyn PasswordCipher + Send>,
-    /// Checks that the controllers can still call each other after the copy.
-    pub lockout: LockoutCheck,
-}
-
-/// Takes the metadata before and after a copy, and its records, of which it may remove some. The error says why the copy must wait.
-pub type LockoutCheck =
-    Box<dyn Fn(&Image, &Image, &mut Vec<MetadataRecord>) -> Result<(), String> + Send>;
 
 /// The migration as a state machine: it takes events and returns actions, without a clock or socket.
 pub struct Driver {
@@ -79,6 +57,7 @@ struct Term {
     call: Option<(CallId, Time)>,
     /// Set after the claim, once the metadata is copied.
     brokers: Option<Brokers>,
+    own_brokers: OwnBrokers,
     /// Whether it has sent a claim. Before that, nothing in ZooKeeper can be from this term.
     has_claimed: bool,
     /// The time at which it transfers the leadership if ZooKeeper stays unusable, and the number of attempts so far.
@@ -253,6 +232,7 @@ fn follow_quorum(
                 stage: Stage::Pause(step.now.time),
                 call: None,
                 brokers: None,
+                own_brokers: OwnBrokers::default(),
                 has_claimed: false,
                 hand_over: None,
                 seen: None,
@@ -290,8 +270,16 @@ impl Term {
             }
             stage => self.stage = stage,
         }
+        self.own_brokers.note_heartbeats(&self.quorum.heard_brokers);
         if let Some(brokers) = &mut self.brokers {
-            brokers.advance(step.now.time, step.config, &self.quorum.image, &mut step.out);
+            let known = (&self.quorum.image, &self.own_brokers);
+            brokers.advance(step.now.time, step.config, known, &mut step.out);
+            if brokers.awaits_znodes()
+                && matches!((&self.stage, self.call), (Stage::Mirror(_), None))
+            {
+                let stage = self.take_stage(step);
+                self.read(step, stage);
+            }
         }
         self.write_changes(step);
     }
@@ -302,7 +290,8 @@ impl Term {
     }
 
     fn read(&mut self, step: &mut Step<'_>, stage: Stage) {
-        let parts = if matches!(stage, Stage::Survey) { control_parts() } else { all_parts() };
+        let is_short = matches!(stage, Stage::Survey | Stage::Mirror(_));
+        let parts = if is_short { control_parts() } else { all_parts() };
         self.call = Some((step.out.call(|call| Action::Read { call, parts }), step.now.time));
         self.stage = stage;
     }
@@ -323,7 +312,22 @@ impl Term {
                 self.on_unusable(step)
             }
             (Stage::Read(claim), Ok(tree)) if self.is_copied() => self.begin_mirror(claim, tree),
+            (Stage::Mirror(it), Ok(tree)) => {
+                self.note_znodes(step, &ClusterState::new(&to_znodes(&tree)));
+                if it.is_complete && self.status.stored_end >= self.quorum.offset {
+                    self.status.behind_since = None;
+                }
+                self.stage = Stage::Mirror(it);
+            }
             (stage, Ok(tree)) => self.judge(step, stage, tree, PAUSE.max(took * PAUSE_PER_READ)),
+        }
+    }
+
+    fn note_znodes(&mut self, step: &mut Step<'_>, zookeeper: &ClusterState) {
+        self.own_brokers.note_znodes(zookeeper);
+        if let Some(brokers) = &mut self.brokers {
+            let known = (&self.quorum.image, &self.own_brokers);
+            brokers.on_znodes(step.now.time, step.config, known, &mut step.out);
         }
     }
 
@@ -372,6 +376,7 @@ impl Term {
             let text = format!("does not take control of the cluster in ZooKeeper: {why}");
             return self.report(step, LogLevel::Error, text);
         }
+        self.note_znodes(step, &zookeeper);
         if self.is_copied() {
             return self.claim(step, &tree, &zookeeper);
         }

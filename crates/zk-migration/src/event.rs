@@ -22,6 +22,8 @@ pub struct QuorumState {
     pub epoch_starts: Arc<[(Offset, Epoch)]>,
     /// The voters' ids.
     pub voters: Vec<NodeId>,
+    /// Brokers in ZooKeeper mode that have sent a heartbeat to this active controller.
+    pub heard_brokers: Vec<NodeId>,
     /// Grows when the controller refuses an [`Action::Copy`].
     pub refused_copies: u64,
 }

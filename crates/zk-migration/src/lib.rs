@@ -9,11 +9,13 @@
 #![forbid(unsafe_code)]
 
 mod brokers;
+mod config;
 mod control;
 mod copy;
 mod driver;
 mod event;
 mod mirror;
+mod own_brokers;
 mod passwords;
 mod problem;
 mod refusals;
@@ -22,7 +24,8 @@ mod status;
 mod token_pace;
 mod tree;
 
-pub use driver::{Driver, DriverConfig, LockoutCheck};
+pub use config::{DriverConfig, LockoutCheck};
+pub use driver::Driver;
 pub use event::{Action, CallId, Event, QuorumState};
 pub use passwords::PasswordCipher;
 pub use request::{BrokerRequest, BrokerResponse, Instruction, StoppedReplica};

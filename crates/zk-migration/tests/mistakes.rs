@@ -235,3 +235,46 @@ fn request_marks_only_new_replicas() {
     });
     assert_eq!(Vec::from_iter(old.into_iter().zip(new).filter(|(a, b)| a != b)), [(0, 1)]);
 }
+
+/// The brokers that follow a new leader's change.
+fn instructed_after_election(world: &mut World) -> Vec<NodeId> {
+    world.elect(1);
+    world.commit(topic("new", ID, &BROKERS));
+    world.settle();
+    let has_it = |id: &NodeId| world.brokers[id].logs.keys().any(|(name, _)| name == "new");
+    BROKERS.into_iter().filter(has_it).collect()
+}
+
+/// The copy of ZooKeeper still has the znodes of the brokers.
+#[test]
+fn copied_quorum_leaves_the_original_brokers_alone() {
+    let mut world = copied();
+    world.heard_brokers.clear();
+    assert_eq!(instructed_after_election(&mut world), []);
+    world.heard_brokers = BROKERS.into();
+    world.settle();
+    world.assert_in_step();
+}
+
+#[test]
+fn broker_gets_updates_only_at_an_address_that_zookeeper_has_had() {
+    for znode in [Some(r#"{"endpoints":["PLAINTEXT://rehearsal:19092"]}"#), None] {
+        let (mut world, path) = (copied(), "/brokers/ids/2");
+        let own = world.zookeeper.text(path);
+        world.zookeeper.delete_all(path);
+        znode.into_iter().for_each(|it| world.zookeeper.put(path, it));
+        assert_eq!(instructed_after_election(&mut world), [NodeId(1), NodeId(3)]);
+        assert!(
+            world.has_logged("ZooKeeper does not list it") && world.status().failing_brokers == 1
+        );
+        world.zookeeper.put(path, &own);
+        world.settle();
+        world.assert_in_step();
+        // The end of its session changes nothing.
+        world.zookeeper.delete_all(path);
+        world.restart_broker(NodeId(2));
+        world.unfence(NodeId(2));
+        world.settle();
+        assert_eq!(world.status().failing_brokers, 0);
+    }
+}

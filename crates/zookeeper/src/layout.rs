@@ -270,7 +270,12 @@ fn quotas(image: &Image, entity: &QuotaEntity) -> Option<Value> {
 /// Brokers read a byte rate as a Java long. So it has no decimal point, and the highest long is not rounded up.
 fn quota_text(limit: f64) -> String {
     let whole = limit as i64;
-    if whole as f64 == limit { whole.to_string() } else { limit.to_string() }
+    // Java does not read `inf`.
+    if whole as f64 == limit {
+        whole.to_string()
+    } else {
+        limit.to_string().replace("inf", "Infinity")
+    }
 }
 
 /// `None` for an operation that brokers in ZooKeeper mode do not know.
@@ -296,4 +301,13 @@ fn token(image: &Image, id: &str) -> Option<Value> {
         "maxTimestamp": it.max_timestamp_ms,
         "expiryTimestamp": it.expiration_timestamp_ms,
     }))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn quota_has_the_spelling_of_java() {
+        let texts = [5.0, 0.5, f64::INFINITY, f64::NEG_INFINITY].map(super::quota_text);
+        assert_eq!(texts, ["5", "0.5", "Infinity", "-Infinity"]);
+    }
 }

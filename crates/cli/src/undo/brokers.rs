@@ -6,6 +6,7 @@ use crate::quorum::questions::{self, at_once};
 use quorate_base::NodeId;
 use quorate_client::{Connection, Quorum, host_port};
 use quorate_metadata::{Broker, ConfigResource, ConfigResourceKind, Image};
+use quorate_ops::undo::DELETE;
 use quorate_protocol::AnyRequest;
 use quorate_protocol::messages::IncrementalAlterConfigsRequest;
 use quorate_protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
@@ -33,7 +34,6 @@ pub fn check(request: &AnyRequest, image: &Image, quorum: &Quorum) -> Result<(),
 
 /// A warning for each broker, or the default of all, whose last dynamic setting this request deletes.
 pub fn warnings(request: &AnyRequest, image: &Image) -> Vec<String> {
-    const DELETE: i8 = 1;
     let AnyRequest::IncrementalAlterConfigs(request) = request else { return Vec::new() };
     let warning = |it: &AlterConfigsResource| {
         let resource = ConfigResource {

@@ -4,7 +4,7 @@ use super::{Controller, Step};
 use crate::LogLevel;
 use crate::event::Action;
 use crate::zk_migration::{WithoutFlag, begin_copy, continue_copy, without_flag};
-use quorate_base::{Epoch, Time};
+use quorate_base::{Epoch, NodeId, Time};
 use quorate_config::ZK_MIGRATION_FLAG as FLAG;
 use quorate_metadata::{ZkMigration, ZooKeeperCopy};
 use quorate_protocol::MetadataRecord;
@@ -48,6 +48,16 @@ impl Controller {
             }
             Err(why) => self.refuse_copy(step, &why),
         }
+    }
+
+    /// See [`crate::ReadView::heard_zookeeper_brokers`].
+    pub(super) fn heard_zookeeper_brokers(&self) -> Vec<NodeId> {
+        let image = self.committed();
+        if !self.is_active() || !image.is_migrating() {
+            return Vec::new();
+        }
+        let all = image.cluster.brokers().filter(|it| it.is_migrating_zk_broker).map(|it| it.id);
+        all.filter(|id| self.heartbeats.metadata_offset(*id).is_some()).collect()
     }
 
     pub(super) fn is_copying(&self) -> bool {

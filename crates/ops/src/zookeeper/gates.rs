@@ -1,7 +1,7 @@
 //! Rules that say whether the last step of the operator is complete, and whether the irreversible step is safe.
 
 use super::rollback::brokers_in_kraft_mode;
-use super::{FLAG, KraftQuorum, Observation, Phase, QUORUM, value};
+use super::{FLAG, KraftQuorum, Observation, Phase, QUORUM, divergence, value};
 use crate::findings::Severity::{Refusal, Wait, Warning};
 use crate::findings::{Findings, listed};
 use crate::quorum::list;
@@ -66,26 +66,9 @@ pub(super) fn ends_without_zookeeper(it: &Observation<'_>, findings: &mut Findin
         let text = "/controller was deleted, so it has missed changes. All brokers run in KRaft mode, and the end of the \
                     migration loses nothing that the quorum has";
         findings.add(Warning, "ZooKeeper", text);
-        topics_since_rollback(it, findings);
+        divergence::topics_left_behind(it, findings);
     }
     is_so
-}
-
-/// A rollback deletes `/migration`. If the old quorum is started again later, it lacks the topics from the time between.
-fn topics_since_rollback(it: &Observation<'_>, findings: &mut Findings) {
-    let Some(image) = it.image().filter(|_| it.zookeeper.migration.is_none()) else { return };
-    let topics = it.zookeeper.topics.iter();
-    let unknown = topics.filter(|(_, it)| it.id.is_none_or(|id| image.topics.by_id(id).is_none()));
-    let names: Vec<&String> = unknown.map(|(name, _)| name).collect();
-    if !names.is_empty() {
-        let text = format!(
-            "it lacks the topic(s) {}, which ZooKeeper has, and /migration is gone. So it is probably left from an attempt that was \
-             rolled back. Return the brokers to ZooKeeper mode, and rename the folders that they have marked as stray. If these \
-             topics were deleted on purpose, delete their znodes",
-            listed(&names)
-        );
-        findings.add(Refusal, QUORUM, text);
-    }
 }
 
 /// Such a broker would be rejected if it came back in ZooKeeper mode after the end.
@@ -142,6 +125,7 @@ pub(super) fn zookeeper_that_does_not_follow(it: &Observation<'_>, findings: &mu
             let text = "/controller was deleted while brokers run in KRaft mode, so ZooKeeper gets no more changes, and a rollback \
                         loses them. Keep the directories of the controllers. If no controller takes control again within \
                         seconds, restart all brokers in KRaft mode, and run this command with --finalize";
+            divergence::changes_of_a_broker(it, findings);
             return findings.add(Refusal, "ZooKeeper", text);
         }
         let text = "it has copied the metadata, but ZooKeeper no longer names it as the controller. It is left from an attempt \

@@ -5,6 +5,7 @@ mod access_rules;
 mod broker_rules;
 mod comparison;
 mod controller_rules;
+mod divergence;
 mod gates;
 pub mod notices;
 mod quorum_rules;
@@ -200,7 +201,7 @@ type Rule = fn(&Observation<'_>, &mut Findings);
 
 /// All rules, each with the last phase in which it applies. The numbers are those of the failures in the project's research
 /// of the migration.
-const RULES: [(Phase, Rule); 46] = [
+const RULES: [(Phase, Rule); 47] = [
     (Phase::Finished, access_rules::brokers_of_other_cluster),
     (Phase::DualWrite, znode_rules::no_controller),
     (Phase::DualWrite, znode_rules::unreadable_znodes),
@@ -215,6 +216,7 @@ const RULES: [(Phase, Rule); 46] = [
     (Phase::DualWrite, znode_rules::large_cluster),             // R21
     (Phase::DualWrite, znode_rules::unfinished_topics),         // R25
     (Phase::Finished, quorum_rules::other_cluster),
+    (Phase::Finished, divergence::quorum_of_a_copy),
     (Phase::DualWrite, quorum_rules::controllers_without_flag), // R4
     (Phase::Finished, quorum_rules::brokers_left_behind),       // R5
     (Phase::NotStarted, quorum_rules::quorum_that_never_migrates), // R6

@@ -82,6 +82,7 @@ pub(super) fn brokers_left_behind(it: &Observation<'_>, findings: &mut Findings)
     let left = migrating_brokers(image);
     let running = || it.zookeeper.brokers.keys().copied().collect::<Vec<_>>();
     match it.phase() {
+        _ if super::divergence::has_migrated_a_copy(it) => {}
         Phase::Finished if !left.is_empty() || !it.zookeeper.brokers.is_empty() => {
             let left = if left.is_empty() { running() } else { left };
             let text = format!(

@@ -5,8 +5,8 @@
 //! evidence that a stopped quorum can no longer give.
 
 use super::{
-    FLAG, KraftQuorum, Observation, Phase, QUORUM, Verdict, access_rules, broker_rules, gates,
-    quorum_rules, value, znode_rules,
+    FLAG, KraftQuorum, Observation, Phase, QUORUM, Verdict, access_rules, broker_rules, divergence,
+    gates, quorum_rules, value, znode_rules,
 };
 use crate::findings::Severity::{Refusal, Wait, Warning};
 use crate::findings::{Findings, listed};
@@ -49,6 +49,8 @@ pub struct Rollback {
     lost_brokers: BTreeSet<NodeId>,
     /// The brokers with replicas that have not run since this command began. `None` before the first step.
     away: Option<BTreeSet<NodeId>>,
+    /// The brokers that ZooKeeper has listed since this command began, or last saw them in KRaft mode.
+    returned: BTreeSet<NodeId>,
     /// The last comparison, if it found no lasting difference.
     compared: Option<Compared>,
     /// The offset of the last committed change that ZooKeeper must get.
@@ -107,6 +109,15 @@ impl Rollback {
         let is_away =
             |id: &NodeId| !it.zookeeper.brokers.contains_key(id) && !in_kraft_mode.contains(id);
         self.away.get_or_insert_with(|| holders(it)).retain(is_away);
+        self.returned.extend(it.zookeeper.brokers.keys());
+        self.returned.retain(|id| !in_kraft_mode.contains(id));
+        for id in self.lost_brokers.difference(&holders(it)) {
+            findings.add(
+                Warning,
+                "--lost-brokers",
+                format!("broker {id} has no replicas. Check that id"),
+            );
+        }
         let step = match it.quorum {
             KraftQuorum::Running { observed, .. } => self.with_quorum(
                 now,
@@ -137,6 +148,8 @@ impl Rollback {
                 observed.cluster_id
             );
             findings.add(Refusal, QUORUM, text);
+        } else if divergence::has_migrated_a_copy(it) {
+            divergence::quorum_of_a_copy(it, findings);
         } else if it.phase() == Phase::Finished {
             let text = "the migration has ended, and ZooKeeper has missed every change since. There is no way back. Restart \
                         any broker that still runs in ZooKeeper mode in KRaft mode";
@@ -307,6 +320,7 @@ impl Rollback {
             }
             None => {}
         }
+        self.brokers_that_may_run_in_kraft_mode(it, findings);
         // The transaction has these versions as its condition, so it fails if a controller has written meanwhile.
         if is_claimed(it) && !self.is_quiet(now, it) {
             let text = format!(
@@ -317,6 +331,19 @@ impl Rollback {
             findings.add(Wait, CONTROLLERS, text);
         }
         RollbackStep::Write(writes)
+    }
+
+    /// Without a quorum, only a broker itself knows that it runs in KRaft mode. It would keep leading its partitions.
+    fn brokers_that_may_run_in_kraft_mode(&self, it: &Observation<'_>, findings: &mut Findings) {
+        let unseen = &holders(it) - &self.returned;
+        let has_migrated = it.kraft_controller().is_some() || it.progress().is_some();
+        for id in unseen.difference(&self.lost_brokers).filter(|_| has_migrated) {
+            let text = format!(
+                "it has replicas, and may still run in KRaft mode. Start it in ZooKeeper mode. To go back without it, make sure that \
+                 it is stopped, and run this command again with --lost-brokers {id}"
+            );
+            findings.add(Wait, &format!("broker {id}"), text);
+        }
     }
 
     /// The next broker may restart when the others have caught up. A lost one never does. One that stops later is probably restarting.

@@ -54,6 +54,14 @@ pub(super) fn leftover_copy(it: &Observation<'_>, findings: &mut Findings) {
     let text = match &it.quorum {
         KraftQuorum::Running { image, applied, .. } => match image.zk_migration {
             Some(ZkMigration::DualWrite) if applied.offset >= progress.offset => return,
+            Some(ZkMigration::DualWrite) => format!(
+                "ZooKeeper has the metadata up to offset {}, and the log of the running quorum ends at {}. Its directories are old \
+                 copies, or belong to another attempt. Stop its controllers now, and KEEP this znode: without it, the quorum deletes \
+                 all later topics. Start the controllers with their current directories. If those are lost, leave them stopped, restart all \
+                 brokers in ZooKeeper mode without the settings of the migration, and run `{ROLLBACK} --accept-loss`. That is an \
+                 outage, and keeps what ZooKeeper has",
+                progress.offset, applied.offset
+            ),
             _ => format!(
                 "{left}, but the running quorum has not made that copy. This quorum {danger}. Stop its controllers now, run \
                  `{delete}`, and only then start them again"

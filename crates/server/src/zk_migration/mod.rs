@@ -208,6 +208,7 @@ impl Edge {
             active: view.is_active.then_some(view.raft.epoch),
             epoch_starts: self.epoch_starts.clone(),
             voters: view.raft.voters.clone(),
+            heard_brokers: view.heard_zookeeper_brokers.clone(),
             refused_copies: view.refused_copies,
         })))
     }

@@ -81,6 +81,8 @@ pub struct World {
     pub leader: usize,
     pub epoch: Epoch,
     pub epoch_starts: Vec<(i64, Epoch)>,
+    /// The brokers that send their heartbeats to this quorum.
+    pub heard_brokers: Vec<NodeId>,
     pub late_writes: Vec<Vec<Write>>,
     /// A broker has been the controller since the last copy was read.
     pub is_outdated: bool,
@@ -112,6 +114,7 @@ impl World {
             leader: 0,
             epoch: 0,
             epoch_starts: Vec::new(),
+            heard_brokers: BROKERS.into(),
             late_writes: Vec::new(),
             is_outdated: false,
             removed: BTreeSet::new(),
@@ -230,6 +233,7 @@ impl World {
             active: self.controllers[at].active,
             epoch_starts: self.epoch_starts[..].into(),
             voters: VOTERS.into(),
+            heard_brokers: self.heard_brokers.clone(),
             refused_copies: self.controllers[at].refused_copies,
         };
         self.step(at, Event::Quorum(Box::new(state)));
