@@ -96,11 +96,20 @@ impl LiveImage {
 
     /// Fetches once, and applies the result.
     pub fn step(&mut self) -> Result<Progress, LiveError> {
-        match self.log.poll()? {
+        let step = self.log.poll()?;
+        self.follow(step)
+    }
+
+    pub(crate) fn follow(&mut self, step: Step) -> Result<Progress, LiveError> {
+        match step {
             Step::Snapshot(id) => return self.load(id),
             // The batches were verified, so none is skipped.
             Step::Records(records) => self.pending.extend(batches(records).filter_map(Result::ok)),
-            Step::Diverged(to) => self.truncate(to),
+            // What is left may diverge too, so the high watermark does not apply to it yet.
+            Step::Diverged(to) => {
+                self.truncate(to);
+                return Ok(Progress::Followed);
+            }
             Step::Idle => {}
             Step::NoLeader(attempts) => return Ok(Progress::NoLeader(attempts)),
         }

@@ -55,3 +55,26 @@ fn batch_of_lower_epoch_proves_other_log() {
         other => panic!("{other:?}"),
     }
 }
+
+/// The leader lacks epoch 3, and its next response shows that it also lacks epoch 1.
+#[test]
+fn image_applies_nothing_until_its_log_matches() {
+    let mut live = crate::LiveImage::new(LiveOptions::anonymous(Vec::new(), Options::default()));
+    live.log().epoch = 4;
+    let mut respond = |response| {
+        let step = live.log().accept("leader", response).unwrap();
+        live.follow(step).expect("the batches are no valid records, and are never applied");
+    };
+    for (offset, epoch) in [(0, 1), (1, 3)] {
+        let records = Some(encode_data_batch(offset, epoch, 1000, &[Bytes::from_static(b"x")]));
+        respond(fetch_response::PartitionData { records, ..Default::default() });
+    }
+    let diverging_epoch =
+        fetch_response::EpochEndOffset { epoch: 2, end_offset: 5, ..Default::default() };
+    respond(fetch_response::PartitionData {
+        diverging_epoch,
+        high_watermark: 9,
+        ..Default::default()
+    });
+    assert_eq!((live.log().end(), live.applied().offset), (at(1, 1), 0));
+}
