@@ -132,13 +132,19 @@ pub fn is_known(name: &str) -> bool {
 
 /// The setting of controllers that was probably meant, if this name is unknown and looks like a typing error.
 pub fn meant(name: &str) -> Option<&'static str> {
-    const TYPOS_MAX: usize = 2;
     if is_known(name) {
         return None;
     }
-    let similar = read_by_controllers()
-        .chain(read_by_balancers())
-        .filter(|it| it.name.len().abs_diff(name.len()) <= TYPOS_MAX);
+    closest(name, read_by_controllers().chain(read_by_balancers()))
+}
+
+/// The one of these settings whose name differs from `name` by at most two typing errors.
+pub fn closest(
+    name: &str,
+    settings: impl Iterator<Item = &'static Setting>,
+) -> Option<&'static str> {
+    const TYPOS_MAX: usize = 2;
+    let similar = settings.filter(|it| it.name.len().abs_diff(name.len()) <= TYPOS_MAX);
     let (typos, meant) = similar.map(|it| (strsim::osa_distance(name, it.name), it.name)).min()?;
     (typos <= TYPOS_MAX).then_some(meant)
 }

@@ -75,7 +75,7 @@ impl Purpose {
     }
 
     /// The Secret that has to be written next, if any. `kafka` is the resource's spec, and `now` is in seconds since 1970. It fails if
-    /// the authority cannot issue certificates. The Secrets of a user's own authority are never written.
+    /// the authority cannot issue certificates. The content of a user's own authority never changes.
     pub fn next_secret(
         self,
         cluster: &str,
@@ -85,6 +85,11 @@ impl Purpose {
     ) -> Result<Option<Content>, String> {
         let [key_name, name] = self.secrets(cluster);
         let (key, old) = (secrets.get(&key_name), secrets.get(&name));
+        let is_owned = kafka[self.field()]["generateSecretOwnerReference"] != false;
+        let mut kept = [key, old].into_iter().flatten().filter(|_| !is_owned);
+        if let Some(content) = kept.find_map(Content::without_owner) {
+            return Ok(Some(content));
+        }
         if kafka[self.field()]["generateCertificateAuthority"] == false {
             let authority = self.load(cluster, kafka, secrets)?;
             authority.key()?;
@@ -97,7 +102,7 @@ impl Purpose {
         }
         let empty = |name: String| {
             let mut content = Content::new(name);
-            content.is_owned = kafka[self.field()]["generateSecretOwnerReference"] != false;
+            content.is_owned = is_owned;
             content
         };
         // A new key would lock out every client. So it is made only if nothing is left of the authority.
@@ -322,6 +327,22 @@ mod tests {
         assert_eq!(written(335), ["my-cluster-ca-cert"]);
         let renewed = Purpose::Cluster.load("my", &kafka, &secrets).unwrap();
         assert_eq!((renewed.certificate.ends, renewed.generation), (NOW + 700 * DAY, "1"));
+    }
+
+    #[test]
+    fn running_authority_can_be_made_to_outlive_its_cluster() {
+        let mut secrets = Secrets::new();
+        settle(&mut secrets, &json!({}), NOW).unwrap();
+        let owners = json!([{ "apiVersion": "v1", "kind": "Kafka", "name": "my", "uid": "1" }]);
+        for it in secrets.values_mut() {
+            it.metadata.owner_references = serde_json::from_value(owners.clone()).unwrap();
+        }
+        let mut expected = secrets.clone();
+        assert!(settle(&mut secrets, &json!({}), NOW).unwrap().is_empty());
+        let kafka = json!({ "clusterCa": { "generateSecretOwnerReference": false } });
+        settle(&mut secrets, &kafka, NOW).unwrap();
+        expected.values_mut().for_each(|it| it.metadata.owner_references = Some(Vec::new()));
+        assert_eq!(secrets, expected);
     }
 
     #[test]

@@ -2,15 +2,15 @@
 
 use crate::apply::{only, text};
 use crate::manifests::{ClusterSpec, claim_name};
-use crate::objects::{CLUSTER_ID, METADATA_LOG, annotation, is_set, node_of};
+use crate::objects::{CLUSTER_ID, METADATA_LOG, ROLES, annotation, is_set, node_of};
 use crate::observe::{Place, Snapshot};
 use crate::pods::is_ready;
-use crate::specs::bytes;
+use crate::specs::{self, bytes};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, PersistentVolumeClaimSpec, Pod};
 use kube::api::{ListParams, Patch, PatchParams};
 use kube::{Api, ResourceExt};
 use quorate_base::NodeId;
-use quorate_reconciler::Volume;
+use quorate_reconciler::{Roles, Volume};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,6 +36,21 @@ fn pool_of(cluster: &str, claim: &str) -> Option<(String, NodeId)> {
 
 fn is_ending(claim: &PersistentVolumeClaim) -> bool {
     claim.metadata.deletion_timestamp.is_some()
+}
+
+/// The value of the annotation [`ROLES`].
+pub fn roles_text(roles: Roles) -> &'static str {
+    match (roles.is_broker, roles.is_controller) {
+        (true, true) => "broker,controller",
+        (true, false) => "broker",
+        (false, true) => "controller",
+        (false, false) => "",
+    }
+}
+
+fn marked_roles(claim: &PersistentVolumeClaim) -> Option<Roles> {
+    let names = Vec::from_iter(annotation(claim, ROLES)?.split(','));
+    Some(specs::roles(&json!({ "roles": names }))).filter(|it| *it != Roles::default())
 }
 
 fn requested_bytes(claim: &PersistentVolumeClaim) -> Option<u64> {
@@ -142,6 +157,7 @@ pub async fn observe(place: &Place, snapshot: &mut Snapshot) -> Result<(), Strin
         seen.unbound_claims
             .extend(unbound(claim).map(|it| (key.clone(), it.storage_class_name.clone())));
         seen.log_claims.extend(is_set(claim, METADATA_LOG).then(|| key.clone()));
+        seen.claim_roles.extend(marked_roles(claim).map(|it| (key.0, it)));
         seen.volume_claims.insert(key);
     }
     snapshot.seen.unlabelled_claims = unlabelled(place, snapshot).await?;
@@ -221,6 +237,13 @@ impl ClusterSpec<'_> {
             }
             if !is_set(claim, METADATA_LOG) && self.log_claim(id) == claim.metadata.name {
                 let metadata = json!({ "annotations": { METADATA_LOG: "true" } });
+                patches.push((claim.name_any(), json!({ "metadata": metadata })));
+            }
+            // Only a node that works proves its roles.
+            let works = self.seen.pods.get(&id).is_some_and(|it| it.is_ready && it.is_current);
+            let roles = wanted["metadata"]["annotations"][ROLES].as_str();
+            if works && annotation(claim, ROLES) != roles {
+                let metadata = json!({ "annotations": { ROLES: roles } });
                 patches.push((claim.name_any(), json!({ "metadata": metadata })));
             }
             let has = claim.spec.as_ref().and_then(|it| it.volume_attributes_class_name.as_deref());
@@ -337,6 +360,24 @@ mod tests {
             with_cluster(change, |it| it.claim_patches(NodeId(0), &stored_claims(it, |_| {})).len())
         };
         assert_eq!([(true, true), (true, false), (false, true)].map(patches), [1, 0, 0]);
+    }
+
+    #[test]
+    fn claim_gets_the_roles_of_a_node_that_works() {
+        let patches = |is_ready| {
+            let change = |_: &mut Value, seen: &mut Observed| {
+                let pod = seen.pods.entry(NodeId(0)).or_default();
+                (pod.is_ready, pod.is_current) = (is_ready, true);
+            };
+            with_cluster(change, |it| {
+                let new = stored_claims(it, |_| {});
+                assert!(new.values().map(marked_roles).eq([it.seen.roles(NodeId(0))]));
+                assert!(it.claim_patches(NodeId(0), &new).is_empty());
+                let old = stored_claims(it, |it| it["metadata"]["annotations"] = json!({}));
+                it.claim_patches(NodeId(0), &old).len()
+            })
+        };
+        assert_eq!([true, false].map(patches), [1, 0]);
     }
 
     #[test]

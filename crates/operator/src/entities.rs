@@ -39,6 +39,8 @@ pub struct Pass<'a> {
     pub place: &'a Place,
     /// The spec of the `Kafka` resource.
     pub kafka: Value,
+    /// When that resource was created.
+    pub kafka_created: Option<Timestamp>,
     /// At least as new as the resources.
     pub image: Result<Image, NoMetadata>,
     epoch: u32,
@@ -123,6 +125,7 @@ async fn pass(
     });
     let mut pass = Pass {
         place,
+        kafka_created: kafka.as_ref().and_then(|it| it.creation_timestamp()).map(|it| it.0),
         kafka: kafka.map(|it| it.data["spec"].clone()).unwrap_or_default(),
         pause: if image.is_ok() { IDLE } else { RETRY },
         image,
@@ -158,7 +161,7 @@ async fn is_in_charge(
         Some(AdoptionPhase::HandingBack | AdoptionPhase::HandedBack)
     ) {
         let kind = Kind::KafkaUser;
-        for user in users.iter_mut().filter(|it| entity(kind, it).is_held) {
+        for user in users.iter_mut().filter(|it| entity(kind, it, None).is_held) {
             write_finalizer(place, kind, user, marks(kind).0, false).await.map_err(text)?;
         }
     }
@@ -197,12 +200,14 @@ fn marks(kind: Kind) -> (&'static str, &'static str) {
 }
 
 /// The metadata and status of a topic or user.
-pub fn entity(kind: Kind, object: &DynamicObject) -> Entity {
+pub fn entity(kind: Kind, object: &DynamicObject, kafka_created: Option<Timestamp>) -> Entity {
+    let deleted = object.metadata.deletion_timestamp.as_ref().map(|it| it.0);
     let ((finalizer, claim), status) = (marks(kind), &object.data["status"]);
     Entity {
         name: object.name_any(),
         created_ms: object.creation_timestamp().map_or(0, |it| it.0.as_millisecond()),
-        is_deleted: object.metadata.deletion_timestamp.is_some(),
+        is_deleted: deleted.is_some(),
+        is_deleted_before_cluster: deleted.is_some() && deleted <= kafka_created,
         is_held: object.finalizers().iter().any(|it| it == finalizer),
         is_paused: is_set(object, PAUSE),
         is_too_large: is_too_large(object),
@@ -257,7 +262,7 @@ impl Pass<'_> {
             }
             (Step::Send(_), Some(why)) => {
                 self.pause = self.pause.min(RETRY);
-                Some(entity(kind, object).refused(&why))
+                Some(entity(kind, object, self.kafka_created).refused(&why))
             }
             (Step::Report(status), _) => Some(status.clone()),
             (Step::Hold | Step::Release, _) => None,

@@ -1,10 +1,11 @@
 //! The manifests of a cluster's nodes. Pure: the same resources and the same queue always give the same text.
 
+use crate::claims::roles_text;
 use crate::exposure::Exposure;
 use crate::objects::{
     BROKER_ROLE, CERTIFICATE_END, CERTIFICATE_ISSUER, CLUSTER, CLUSTER_ID, COMPONENT,
     CONTROL_PLANE, DELETE_CLAIMS, FILE_CONTROLLERS, FILE_SETTINGS, FORMAT, Kind, POD_NAME,
-    REPLICATION, REVISION, STRIMZI_REVISION, annotation, hash, is_set,
+    REPLICATION, REVISION, ROLES, STRIMZI_REVISION, annotation, hash, is_set,
 };
 use crate::pods::{NODE_CONTAINER, has_ended, is_pending};
 use crate::properties::{BOOTSTRAP, RACK_VARIABLE};
@@ -229,7 +230,8 @@ impl ClusterSpec<'_> {
                 spec["volumeAttributesClassName"] = json!(class);
             }
             let mut metadata = json!({ "name": claim_name(&volume.name, &self.node_name(id)?), "labels": self.labels("kafka") });
-            metadata["annotations"] = json!({ CLUSTER_ID: self.cluster_id() });
+            metadata["annotations"] =
+                json!({ CLUSTER_ID: self.cluster_id(), ROLES: roles_text(self.seen.roles(id)?) });
             if claim.is_deletable {
                 let kafka = Kind::Kafka.resource();
                 metadata["ownerReferences"] = json!([{ "apiVersion": kafka.api_version, "kind": kafka.kind, "name": self.name, "uid": self.uid }]);

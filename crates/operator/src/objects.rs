@@ -30,6 +30,8 @@ pub const CERTIFICATE_ISSUER: &str = "quorate.io/certificate-issuer";
 pub const FILE_CONTROLLERS: &str = "quorate.io/file-controllers";
 /// The annotation of a claim with the cluster id that its volume is formatted with.
 pub const CLUSTER_ID: &str = "quorate.io/cluster-id";
+/// The annotation of a claim with the roles of its node. A pool's spec may ask for a change that was refused.
+pub const ROLES: &str = "quorate.io/roles";
 /// The annotation of the claim on which a controller with JBOD volumes has its metadata log.
 pub const METADATA_LOG: &str = "quorate.io/metadata-log";
 /// The finalizer that keeps a deleted pool until its nodes are removed.
@@ -135,14 +137,26 @@ pub fn hash(text: &str) -> u64 {
 pub fn node_ids(text: &str) -> Vec<NodeId> {
     /// More ids than any pool has. The annotation comes from users.
     const IDS_MAX: usize = 10_000;
-    let ranges = text.trim().trim_start_matches('[').trim_end_matches(']').split(',');
-    let ids = ranges.filter_map(|range| {
-        let (first, last) = range.split_once('-').unwrap_or((range, range));
-        let (first, last) = (first.trim().parse::<u16>().ok()?, last.trim().parse::<u16>().ok()?);
-        let ids = first.min(last)..=first.max(last);
-        Some(if first <= last { ids.collect::<Vec<_>>() } else { ids.rev().collect() })
+    let ids = ranges(text).flatten().flat_map(|(first, last)| {
+        let step = if first <= last { 1 } else { -1 };
+        (0..=(last - first).abs()).map(move |it| NodeId(first + it * step))
     });
-    ids.flatten().take(IDS_MAX).map(|id| NodeId(id.into())).collect()
+    ids.take(IDS_MAX).collect()
+}
+
+/// Whether [`node_ids`] ignores nothing in this text.
+pub fn has_only_ids(text: &str) -> bool {
+    ranges(text).all(|it| it.is_some())
+}
+
+/// The first and the last id of each entry. `None` for an entry that cannot be read.
+fn ranges(text: &str) -> impl Iterator<Item = Option<(i32, i32)>> {
+    let entries = text.trim().trim_start_matches('[').trim_end_matches(']').split(',');
+    entries.filter(|it| !it.trim().is_empty()).map(|range| {
+        let (first, last) = range.split_once('-').unwrap_or((range, range));
+        let id = |text: &str| text.trim().parse().ok().filter(|it| *it >= 0);
+        id(first).zip(id(last))
+    })
 }
 
 #[cfg(test)]
@@ -154,6 +168,7 @@ mod tests {
         assert_eq!(node_ids("[3, 7-9]"), [3, 7, 8, 9].map(NodeId));
         assert_eq!(node_ids("[9-7]"), [9, 8, 7].map(NodeId));
         assert_eq!(node_ids("[x, -1, 99999999999, 2]"), [NodeId(2)]);
+        assert_eq!(node_ids("[70000-2147483647]")[..2], [70_000, 70_001].map(NodeId));
         assert!(node_ids("").is_empty());
     }
 }

@@ -7,6 +7,7 @@ use crate::ownership;
 use crate::pods::selector;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::api::{Api, DynamicObject, ListParams, PostParams};
 use kube::{Resource, ResourceExt};
 use ring::rand::{SecureRandom, SystemRandom};
@@ -23,7 +24,7 @@ pub type Secrets = BTreeMap<String, Secret>;
 /// What a Secret should contain.
 pub struct Content {
     pub name: String,
-    /// Whether a new Secret is deleted with its resource.
+    /// Whether the Secret is deleted with its resource.
     pub is_owned: bool,
     annotations: BTreeMap<String, String>,
     files: BTreeMap<String, ByteString>,
@@ -51,10 +52,24 @@ pub fn password() -> Result<String, String> {
     Ok(format!("{:032x}", u128::from_le_bytes(random()?)))
 }
 
+fn is_cluster(owner: &OwnerReference) -> bool {
+    owner.kind == Kind::Kafka.name()
+}
+
 impl Content {
     /// An empty Secret.
     pub fn new(name: String) -> Content {
         Content { name, is_owned: true, annotations: BTreeMap::new(), files: BTreeMap::new() }
+    }
+
+    /// The same Secret, so that it outlives its resource. `None` if it does that already.
+    pub fn without_owner(secret: &Secret) -> Option<Content> {
+        secret.owner_references().iter().any(is_cluster).then(|| Content {
+            name: secret.name_any(),
+            is_owned: false,
+            annotations: secret.annotations().clone(),
+            files: secret.data.clone().unwrap_or_default(),
+        })
     }
 
     /// Adds a file.
@@ -82,6 +97,9 @@ impl Content {
         secret.annotations_mut().remove(FORCE_RENEW);
         secret.annotations_mut().extend(self.annotations);
         secret.data = Some(self.files);
+        if let Some(owners) = secret.metadata.owner_references.as_mut().filter(|_| !self.is_owned) {
+            owners.retain(|it| !is_cluster(it));
+        }
         secret
     }
 }

@@ -13,6 +13,7 @@ use crate::security::{CHECKS_NAMES, key_store_settings, secret_volume, trust_sto
 use quorate_config::table::row;
 use quorate_reconciler::Founding;
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 
 const BALANCER_PORT: u16 = 9090;
 /// Where the balancer finds its users.
@@ -144,10 +145,19 @@ impl ClusterSpec<'_> {
             "kind": "PodDisruptionBudget",
             "metadata": { "name": format!("{}-kafka", self.name), "labels": self.labels("kafka") },
             "spec": {
-                "minAvailable": self.seen.nodes().count().saturating_sub(1),
+                "minAvailable": self.pods_that_stay(1),
                 "selector": { "matchLabels": { CLUSTER: self.name, COMPONENT: "kafka" } },
             },
         })
+    }
+
+    /// `minAvailable` of the budget. It also counts pods that have lost their pool. Nothing would replace those, so then all stay.
+    pub fn pods_that_stay(&self, spare: usize) -> usize {
+        let nodes = BTreeSet::from_iter(self.seen.nodes());
+        match self.seen.pods.keys().filter(|id| !nodes.contains(id)).count() {
+            0 => nodes.len().saturating_sub(spare),
+            without_pool => nodes.len() + without_pool,
+        }
     }
 
     /// The name of the ConfigMap of [`ClusterSpec::voters`].

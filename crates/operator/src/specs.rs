@@ -2,8 +2,8 @@
 
 use crate::conditions::{pool_status, rebalance_status};
 use crate::objects::{
-    AUTO_APPROVAL, CLUSTER, COMMAND, FINALIZER, PAUSE, annotation, auto_rebalance_name, is_set,
-    node_ids,
+    AUTO_APPROVAL, CLUSTER, COMMAND, FINALIZER, PAUSE, annotation, auto_rebalance_name,
+    has_only_ids, is_set, node_ids,
 };
 use crate::topic_replicas;
 use crate::user_settings::{
@@ -119,19 +119,25 @@ pub fn is_dynamic(name: &str) -> bool {
 
 /// A `KafkaNodePool`.
 pub fn pool(object: &DynamicObject) -> NodePool {
+    const DELAY: &str = "quorate.io/scale-down-delay-seconds";
+    const REMOVE_FIRST: &str = "strimzi.io/remove-node-ids";
     let ids = |key: &str| node_ids(annotation(object, key).unwrap_or_default());
     let replicas = object.data["spec"]["replicas"].as_u64().unwrap_or_default();
-    let delay =
-        annotation(object, "quorate.io/scale-down-delay-seconds").and_then(|it| it.parse().ok());
+    let delay = annotation(object, DELAY).map(str::parse::<u64>);
+    let has_ids = annotation(object, REMOVE_FIRST).is_none_or(has_only_ids);
     NodePool {
         generation: object.metadata.generation.unwrap_or_default(),
         replicas: usize::try_from(replicas).unwrap_or_default(),
         shape: shape(&object.data["spec"]),
         is_deleted: object.metadata.deletion_timestamp.is_some(),
         is_held: object.finalizers().iter().any(|it| it == FINALIZER),
-        remove_first: ids("strimzi.io/remove-node-ids"),
+        remove_first: ids(REMOVE_FIRST),
         add_first: ids("strimzi.io/next-node-ids"),
-        scale_down_delay: Duration::from_secs(delay.unwrap_or_default()),
+        unreadable_annotation: match delay {
+            Some(Err(_)) => Some(DELAY),
+            _ => (!has_ids).then_some(REMOVE_FIRST),
+        },
+        scale_down_delay: Duration::from_secs(delay.and_then(Result::ok).unwrap_or_default()),
         unchanged_for: Duration::ZERO,
         status: pool_status(&object.data["status"]),
         other_cluster: other_cluster(object),
@@ -250,6 +256,26 @@ mod tests {
         assert!(rebalance_spec(&object).request().is_ok());
         let object = object.data(serde_json::json!({ "spec": { "mode": "demote-brokers" } }));
         assert!(rebalance_spec(&object).request().unwrap_err().contains("demote-brokers"));
+    }
+
+    #[test]
+    fn pool_names_an_annotation_that_cannot_be_read() {
+        let (delay, ids) = ("quorate.io/scale-down-delay-seconds", "strimzi.io/remove-node-ids");
+        for (key, value, is_readable) in [
+            (delay, "600", true),
+            (delay, "10m", false),
+            (ids, "[0, 2-4]", true),
+            (ids, "[]", true),
+            (ids, "[0 1]", false),
+        ] {
+            let object =
+                serde_json::from_value(json!({ "metadata": { "annotations": { key: value } } }));
+            assert_eq!(
+                pool(&object.unwrap()).unreadable_annotation,
+                (!is_readable).then_some(key),
+                "{value}"
+            );
+        }
     }
 
     #[test]

@@ -9,6 +9,7 @@ use crate::fields::{
 };
 use crate::listeners::Access;
 use crate::security::{authentication, has_authorizer};
+use crate::user_settings::is_misspelled_retention;
 use crate::{balancer_settings, specs};
 use quorate_reconciler::{Authentication, THROTTLE_SETTINGS, UnsupportedFields};
 use serde_json::Value;
@@ -104,6 +105,11 @@ pub fn unsupported<'a>(
     pools: impl Iterator<Item = (&'a str, &'a Value)>,
 ) -> UnsupportedFields {
     let mut found = UnsupportedFields { required: misplaced(kafka), ..Default::default() };
+    // The last valid settings have replaced such names, if there are any.
+    let names = specs::settings(kafka).into_keys().filter(|it| is_misspelled_retention(it));
+    found
+        .required
+        .extend(names.map(|it| format!("spec.kafka.config.{it} (check its name and its unit)")));
     if !kafka["kafka"]["authorization"].is_null() && !has_authorizer(kafka) {
         found.required.push("spec.kafka.authorization".to_owned());
     }
@@ -196,9 +202,9 @@ pub fn unsupported<'a>(
         let options = if specs::roles(spec).is_broker { JVM } else { &[] };
         ignore(&format!("KafkaNodePool {name}: spec.jvmOptions"), &spec["jvmOptions"], options);
         let (place, storage) = (format!("KafkaNodePool {name}: spec.storage"), &spec["storage"]);
-        ignore(&place, storage, STORAGE);
+        ignore(&place, storage, &of_type(storage, STORAGE));
         for (index, volume) in storage["volumes"].as_array().into_iter().flatten().enumerate() {
-            ignore(&format!("{place}.volumes[{index}]"), volume, VOLUME);
+            ignore(&format!("{place}.volumes[{index}]"), volume, &of_type(volume, VOLUME));
             if specs::repeats_id(storage, index) {
                 more.push(format!("{place}.volumes[{index}] (another volume has its id)"));
             }
@@ -206,6 +212,17 @@ pub fn unsupported<'a>(
     }
     found.ignored.extend(more);
     found
+}
+
+/// Those of the fields that have an effect with the type of this storage or volume.
+fn of_type(storage: &Value, fields: &[Field]) -> Vec<Field> {
+    let has_effect = |it: &&Field| match (storage["type"].as_str(), it.name) {
+        (None, _) | (_, "type") => true,
+        (Some("jbod"), name) => name == "volumes",
+        (Some("ephemeral"), name) => ["id", "kraftMetadata"].contains(&name),
+        (Some(_), name) => name != "volumes",
+    };
+    fields.iter().filter(has_effect).copied().collect()
 }
 
 /// The fields in a listener's `configuration` that have no effect with its type.
@@ -298,6 +315,15 @@ mod tests {
             "spec.kafka.listeners[0].configuration.class",
         ];
         assert_eq!(found.ignored, ignored);
+    }
+
+    #[test]
+    fn field_of_another_type_of_storage_is_reported() {
+        let volume = json!({ "type": "ephemeral", "id": 0, "deleteClaim": false });
+        let pool = json!({ "storage": { "type": "jbod", "class": "fast", "volumes": [volume] } });
+        let fields = ["class", "volumes[0].deleteClaim"]
+            .map(|it| format!("KafkaNodePool a: spec.storage.{it}"));
+        assert_eq!(unsupported(&json!({}), [("a", &pool)].into_iter()).ignored, fields);
     }
 
     #[test]

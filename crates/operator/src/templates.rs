@@ -157,7 +157,7 @@ impl ClusterSpec<'_> {
         if let Some(spare) =
             template["maxUnavailable"].as_u64().and_then(|it| usize::try_from(it).ok())
         {
-            object["spec"]["minAvailable"] = json!(self.seen.nodes().count().saturating_sub(spare));
+            object["spec"]["minAvailable"] = json!(self.pods_that_stay(spare));
         }
         object
     }
@@ -167,6 +167,20 @@ impl ClusterSpec<'_> {
 mod tests {
     use super::*;
     use crate::manifests::tests::{restarted, with_cluster};
+
+    #[test]
+    fn no_pod_is_evicted_while_one_has_lost_its_pool() {
+        let stay = |has_label: bool| {
+            let change = |_: &mut Value, seen: &mut quorate_reconciler::Observed| {
+                seen.pods.extend([0, 1, 2].map(|id| (NodeId(id), Default::default())));
+                seen.pools.retain(|name, _| has_label || name != "c");
+            };
+            with_cluster(change, |it| {
+                it.shared().iter().find_map(|it| it["spec"]["minAvailable"].as_u64())
+            })
+        };
+        assert_eq!([true, false].map(stay), [Some(2), Some(3)]);
+    }
 
     #[test]
     fn template_adds_but_replaces_nothing_of_the_operator() {

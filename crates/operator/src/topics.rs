@@ -6,6 +6,7 @@ use crate::objects::{Kind, annotation};
 use crate::support::ignored_in_topic;
 use crate::topic_replicas::{self, ReplicasChanges};
 use crate::topic_store::{StoredTopics, is_current};
+use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 use kube::api::DynamicObject;
 use quorate_client::{Admin, ClientError, NewTopic};
@@ -32,7 +33,7 @@ pub async fn reconcile(
     let read = |it: &DynamicObject| KafkaTopic {
         has_balancer,
         replicas_change: changes.of(it),
-        ..read(it)
+        ..read(it, pass.kafka_created)
     };
     let topics: Vec<KafkaTopic> = objects.iter().map(|it| read(it)).collect();
     let names = topics.iter().flat_map(|it| it.entity.claim.iter().chain([&it.topic]));
@@ -87,13 +88,13 @@ pub async fn reconcile(
     Ok(())
 }
 
-fn read(object: &DynamicObject) -> KafkaTopic {
+fn read(object: &DynamicObject, kafka_created: Option<Timestamp>) -> KafkaTopic {
     let spec = &object.data["spec"];
     let settings = spec["config"].as_object().into_iter().flatten();
     let settings =
         settings.filter(|(name, it)| !it.is_null() && !THROTTLE_SETTINGS.contains(&name.as_str()));
     KafkaTopic {
-        entity: entity(Kind::KafkaTopic, object),
+        entity: entity(Kind::KafkaTopic, object, kafka_created),
         // A mistyped "false" must not cost the topic.
         is_unmanaged: annotation(object, "strimzi.io/managed")
             .is_some_and(|it| !it.eq_ignore_ascii_case("true")),
@@ -175,7 +176,7 @@ fn annotated_topic_is_managed_only_with_true() {
     let is_unmanaged = |value| {
         let object =
             serde_json::json!({ "metadata": { "annotations": { "strimzi.io/managed": value } } });
-        read(&serde_json::from_value(object).unwrap()).is_unmanaged
+        read(&serde_json::from_value(object).unwrap(), None).is_unmanaged
     };
     assert_eq!(["false", "False", "no", "True"].map(is_unmanaged), [true, true, true, false]);
 }
@@ -190,10 +191,28 @@ fn setting_outside_of_config_changes_nothing() {
         let topic =
             ExistingTopic { id: Default::default(), partitions: 1, replicas: vec![1], settings };
         let steps = plan_topics(
-            &[read(&serde_json::from_value(object).unwrap())],
+            &[read(&serde_json::from_value(object).unwrap(), None)],
             Ok(&[("t".to_owned(), topic)].into()),
         );
         matches!(steps[0], Step::Send(_))
     };
     assert_eq!([json!({}), json!({ "retention.ms": -1 })].map(sends), [true, false]);
+}
+
+#[cfg(test)]
+#[test]
+fn deletion_from_before_the_cluster_keeps_the_topic() {
+    let step = |kafka_created: &str| {
+        let metadata = json!({ "name": "t", "finalizers": ["strimzi.io/topic-operator"], "deletionTimestamp": "2027-01-02T00:00:00Z" });
+        let object = json!({ "metadata": metadata, "status": { "topicName": "t" } });
+        let (id, settings) = Default::default();
+        let topic = ExistingTopic { id, partitions: 1, replicas: vec![1], settings };
+        let resource = read(&serde_json::from_value(object).unwrap(), kafka_created.parse().ok());
+        plan_topics(&[resource], Ok(&[("t".to_owned(), topic)].into())).remove(0)
+    };
+    assert_eq!(step("2027-01-03T00:00:00Z"), Step::Release);
+    assert_eq!(
+        step("2027-01-01T00:00:00Z"),
+        Step::Send(vec![TopicRequest::Delete(Default::default())])
+    );
 }

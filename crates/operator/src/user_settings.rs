@@ -1,9 +1,10 @@
 //! Keeps the settings in `spec.kafka.config` from changing or hiding the operator's own.
 
 use crate::properties::{CONTROLLER_LISTENER, REPLICATION_LISTENER};
-use crate::security::internal_settings;
-use quorate_config::table::{TOPIC, find_in_kafka, is_ignored};
+use crate::security::{has_authorizer, internal_settings};
+use quorate_config::table::{self, TOPIC, find_in_kafka, is_ignored, is_known};
 use quorate_config::{Limit, Properties, ServerConfig, Setting};
+use quorate_reconciler::keeps_records;
 use quorate_security::tls::cipher_suites;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -43,7 +44,43 @@ pub fn is_allowed(name: &str) -> bool {
 /// The settings that have no effect, with their place. `kafka` is the `spec` of a `Kafka` resource.
 pub fn ignored(kafka: &Value) -> impl Iterator<Item = String> {
     let names = kafka["kafka"]["config"].as_object().into_iter().flatten().map(|(name, _)| name);
-    names.filter(|it| !is_allowed(it)).map(|it| format!("spec.kafka.config.{}", it.escape_debug()))
+    let has_authorizer = has_authorizer(kafka);
+    names.filter_map(move |name| {
+        let why = match meant(name) {
+            _ if !is_allowed(name) || is_misspelled_retention(name) => String::new(),
+            Some(meant) => format!(" (did you mean {meant}?)"),
+            None if name == "super.users" && has_authorizer => {
+                " (use spec.kafka.authorization.superUsers)".to_owned()
+            }
+            None => return None,
+        };
+        Some(format!("spec.kafka.config.{}{why}", name.escape_debug()))
+    })
+}
+
+/// The setting that was probably meant by a misspelled name, or by that of a topic's setting. Other unknown names may belong to plugins.
+fn meant(name: &str) -> Option<&'static str> {
+    if is_known(name) {
+        return None;
+    }
+    let of_topic = TOPIC.iter().find(|it| it.name == name).and_then(|it| it.synonyms.first());
+    of_topic.map(|(name, _)| *name).or_else(|| table::closest(name, table::nodes()))
+}
+
+/// Whether a name has no effect, but looks like one that keeps records. Kafka would delete them by its default.
+pub fn is_misspelled_retention(name: &str) -> bool {
+    let looks_so = keeps_records(name) || name.starts_with("retention.");
+    !is_known(name) && (looks_so || meant(name).is_some_and(keeps_records))
+}
+
+/// It names no replacement: the closest one may have another unit, or a topic's setting would then apply to all.
+fn misspelled_retention(name: &str) -> Option<String> {
+    is_misspelled_retention(name).then(|| {
+        format!(
+            "{name} is no setting of brokers, so Kafka's default would apply. Remove it, or use the right name and check its unit. That \
+             applies to all topics"
+        )
+    })
 }
 
 /// Why a node would not start with these settings. `has_quorate`: a node is only a controller, and so does not run Kafka.
@@ -52,6 +89,7 @@ pub fn invalid_value(settings: &BTreeMap<String, String>, has_quorate: bool) -> 
     const CHARACTERS_MAX: usize = 500;
     let for_kafka = settings.iter().find_map(|(name, value)| refusal_of_kafka(name, value));
     let for_all = for_kafka
+        .or_else(|| settings.keys().find_map(|it| misspelled_retention(it)))
         .or_else(|| unusable_protocols(settings))
         .or_else(|| unusable_cipher_suites(settings));
     let why = for_all.or_else(|| has_quorate.then(|| check_for_quorate(settings))?.err())?;
@@ -236,6 +274,28 @@ mod tests {
         ] {
             let whys = [false, true].map(|it| invalid_value(&one(name, value), it));
             assert_eq!(whys.each_ref().map(Option::is_some), expected, "{name}: {whys:?}");
+        }
+    }
+
+    #[test]
+    fn misspelled_name_is_reported_and_deletes_nothing() {
+        for (name, is_reported, is_invalid) in [
+            ("log.retention.hour", true, true),
+            ("retention.ms", true, true),
+            ("log.retention.days", true, true),
+            ("retention.hours", true, true),
+            ("num.io.thread", true, false),
+            ("log.retention.hours", false, false),
+            ("min.insync.replicas", false, false),
+            ("rsm.config.chunk.size", false, false),
+        ] {
+            let kafka = json!({ "kafka": { "config": { name: 1 } } });
+            let found =
+                (ignored(&kafka).count() == 1, invalid_value(&one(name, "1"), false).is_some());
+            assert_eq!(found, (is_reported, is_invalid), "{name}");
+            // Without earlier settings to fall back to, no broker may start.
+            let required = crate::support::unsupported(&kafka, [].into_iter()).required;
+            assert_eq!(required.len(), usize::from(is_invalid), "{name}");
         }
     }
 

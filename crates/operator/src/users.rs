@@ -7,6 +7,7 @@ use crate::security::{authentication, has_authorizer};
 use crate::support::ignored_in_user;
 use crate::user_requests::{ITERATIONS, send};
 use crate::user_secrets::{PASSWORD, SecretChange, next_change};
+use k8s_openapi::jiff::Timestamp;
 use kube::api::DynamicObject;
 use quorate_metadata::{Image, QuotaEntity, ScramCredential, ScramMechanism};
 use quorate_reconciler::{
@@ -70,7 +71,7 @@ pub async fn reconcile(
                 "The operator cannot make the user's Secret: {why}."
             )),
         };
-        let (user, mut change) = (read(&object, secret), change.ok().flatten());
+        let (user, mut change) = (read(&object, secret, pass.kafka_created), change.ok().flatten());
         let (own, name) = (&user.entity.name, user.entity.claim.clone().unwrap_or_default());
         let password = secrets.get(own).and_then(|it| file(it, PASSWORD)).unwrap_or_default();
         let mut existing = pass.image.as_ref().map_err(|it| *it).map(|image| ExistingUser {
@@ -128,13 +129,17 @@ async fn matches(stored: &ScramCredential, password: &str) -> bool {
     tokio::task::spawn_blocking(compare).await.unwrap_or(false)
 }
 
-fn read(object: &DynamicObject, secret: SecretState) -> KafkaUser {
+fn read(
+    object: &DynamicObject,
+    secret: SecretState,
+    kafka_created: Option<Timestamp>,
+) -> KafkaUser {
     let spec = &object.data["spec"];
     let quota =
         |(field, name): &(&str, &str)| Some(((*name).to_owned(), spec["quotas"][field].as_f64()?));
     let rules = spec["authorization"]["acls"].as_array().into_iter().flatten();
     KafkaUser {
-        entity: entity(Kind::KafkaUser, object),
+        entity: entity(Kind::KafkaUser, object, kafka_created),
         authentication: authentication(spec),
         acls: rules.flat_map(acls).collect(),
         quotas: QUOTAS.iter().filter_map(quota).collect(),

@@ -11,6 +11,8 @@ pub struct Entity {
     pub created_ms: i64,
     /// A user has deleted it.
     pub is_deleted: bool,
+    /// That happened before the `Kafka` resource was created, so together with an earlier one. Such a deletion keeps what Kafka has.
+    pub is_deleted_before_cluster: bool,
     /// It has the operator's finalizer.
     pub is_held: bool,
     /// A user has paused it.
@@ -74,6 +76,7 @@ impl Entity {
     pub(crate) fn first_step<R>(&self, missing: Option<NoMetadata>) -> Option<Step<R>> {
         Some(match missing {
             _ if self.is_deleted && !self.is_held => Step::Wait,
+            _ if self.is_deleted_before_cluster => Step::Release,
             Some(NoMetadata::NoCluster) if self.is_held => Step::Release,
             _ if self.is_too_large && !self.is_deleted => self.report(
                 Reason::InvalidSpec,

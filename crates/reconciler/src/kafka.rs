@@ -390,8 +390,9 @@ fn own_warnings(seen: &Observed) -> Vec<Warning> {
     );
     if !orphans.is_empty() {
         let message = format!(
-            "Nodes [{orphans}] belong to no pool. The operator leaves them as they are. Empty them with a KafkaRebalance before \
-             you delete their pods."
+            "Nodes [{orphans}] belong to no pool. The operator leaves them as they are, and does not replace their pods. \
+             Create their pool again, or restore its label strimzi.io/cluster. Before you delete their pods, empty brokers with a \
+             KafkaRebalance, and remove controllers with quorate quorum remove-controller."
         );
         warn(Reason::NodesWithoutPool, message);
     }

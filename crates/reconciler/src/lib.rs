@@ -86,6 +86,7 @@ pub use queue::{
 pub use reason::{Reason, Warning};
 pub use request::{Mode, RebalanceRequest, RebalanceSpec, VolumesOfBroker};
 pub use restarts::{not_deleted, stop_questions};
+pub use settings::keeps_records;
 pub use shape::{Claim, Roles, Shape, Volume};
 pub use status::{PoolStatus, RebalanceState, RebalanceStatus};
 pub use topics::{

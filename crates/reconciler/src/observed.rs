@@ -6,7 +6,7 @@ use crate::listeners::Listeners;
 use crate::metadata::{Broker, Metadata};
 use crate::queue::{Queue, TaskId};
 use crate::request::RebalanceSpec;
-use crate::shape::Shape;
+use crate::shape::{Roles, Shape};
 use crate::status::{PoolStatus, RebalanceStatus};
 use quorate_base::NodeId;
 use serde::{Deserialize, Serialize};
@@ -55,6 +55,8 @@ pub struct Observed {
     pub volume_claims: BTreeSet<(NodeId, String)>,
     /// Those on which a controller with JBOD volumes has started with its metadata log.
     pub log_claims: BTreeSet<(NodeId, String)>,
+    /// The roles that the claims of a node name. Claims of other operators and of earlier releases name none.
+    pub claim_roles: BTreeMap<NodeId, Roles>,
     /// The nodes with a claim that is being deleted. A new pod would never start with it. A node also counts while its pod still
     /// has the volume of a claim that is gone.
     pub ending_claims: BTreeSet<NodeId>,
@@ -186,6 +188,8 @@ pub struct NodePool {
     pub add_first: Vec<NodeId>,
     /// How long `replicas` must stay the same before a scale-down begins.
     pub scale_down_delay: Duration,
+    /// An annotation about scale-downs whose value cannot be read.
+    pub unreadable_annotation: Option<&'static str>,
     /// How long this process has seen the same `replicas`, by its monotonic clock.
     pub unchanged_for: Duration,
     /// Its status as it is stored.

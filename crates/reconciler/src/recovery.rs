@@ -124,9 +124,16 @@ fn roles<'a>(seen: &Observed, pool: &NodePool, mut pods: impl Iterator<Item = &'
         return pool.status.roles;
     }
     let mut voters = seen.metadata.iter().flat_map(|it| it.quorum.voters.keys());
+    let marked = || pool.status.node_ids.iter().filter_map(|id| seen.claim_roles.get(id).copied());
+    let all = marked().reduce(|one, other| Roles {
+        is_broker: one.is_broker || other.is_broker,
+        is_controller: one.is_controller || other.is_controller,
+    });
+    // The claim of a removed node may have former roles. One that agrees with the spec shows that the change was made.
+    let known =
+        all.filter(|_| marked().all(|it| it != pool.shape.roles)).unwrap_or(pool.shape.roles);
     Roles {
-        is_broker: pool.shape.roles.is_broker || pods.any(|it| it.is_broker),
-        is_controller: pool.shape.roles.is_controller
-            || voters.any(|id| pool.status.node_ids.contains(id)),
+        is_broker: known.is_broker || pods.any(|it| it.is_broker),
+        is_controller: known.is_controller || voters.any(|id| pool.status.node_ids.contains(id)),
     }
 }

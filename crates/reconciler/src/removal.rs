@@ -96,7 +96,11 @@ pub(crate) fn refusal(seen: &Observed, pool: &NodePool, roles: Roles) -> Option<
     let fixed = seen.metadata.as_ref().map(|it| &it.quorum).filter(|it| it.is_static);
     let loses_fixed_voter =
         fixed.is_some_and(|it| surplus(pool).iter().any(|id| it.voters.contains_key(id)));
-    let (reason, why) = if loses_nodes && roles.is_controller && !remains(|it| it.is_controller) {
+    let unreadable = pool.unreadable_annotation.filter(|_| loses_nodes && !pool.is_deleted);
+    let unreadable = unreadable.map(|it| format!("its annotation {it} cannot be read. Correct it"));
+    let (reason, why) = if let Some(why) = &unreadable {
+        (Reason::ScaleDownBlocked, why.as_str())
+    } else if loses_nodes && roles.is_controller && !remains(|it| it.is_controller) {
         (
             Reason::QuorumWouldBreak,
             "they are the last controllers. Add another pool, or delete the Kafka resource",

@@ -246,17 +246,33 @@ impl RebalanceSpec {
         let reserved =
             self.config.keys().filter(|it| RESERVED.contains(&it.to_lowercase().as_str()));
         let mut all: Vec<String> = reserved.map(|it| format!("spec.config.{it}")).collect();
-        for (field, name, value) in self.older_fields() {
-            if value.is_some() && self.config().any(|(it, _)| it == name) {
+        let of_mode = self.older_parameters();
+        for (field, name, _) in self.older_fields().into_iter().filter(|it| it.2.is_some()) {
+            if self.config().any(|(it, _)| it == name) {
                 all.push(format!("spec.{field} (spec.config.{name} replaces it)"));
+            } else if of_mode.iter().all(|(it, _)| it != name) {
+                all.push(format!("spec.{field} (this mode does not have it)"));
             }
         }
         let lists = [
-            ("brokers", self.brokers.len()),
-            ("moveReplicasOffVolumes", self.move_replicas_off_volumes.len()),
+            (
+                "brokers",
+                self.brokers.len(),
+                matches!(self.mode, Mode::AddBrokers | Mode::RemoveBrokers),
+            ),
+            (
+                "moveReplicasOffVolumes",
+                self.move_replicas_off_volumes.len(),
+                self.mode == Mode::RemoveDisks,
+            ),
         ];
-        let replaced = lists.iter().filter(|(_, length)| *length > 0 && !self.nodes.is_empty());
-        all.extend(replaced.map(|(field, _)| format!("spec.{field} (spec.nodes replaces it)")));
+        for (field, _, has_mode) in lists.into_iter().filter(|(_, length, _)| *length > 0) {
+            if !self.nodes.is_empty() {
+                all.push(format!("spec.{field} (spec.nodes replaces it)"));
+            } else if !has_mode {
+                all.push(format!("spec.{field} (this mode does not have it; check spec.mode)"));
+            }
+        }
         if self.mode != Mode::RemoveDisks && self.nodes.iter().any(|it| !it.volume_ids.is_empty()) {
             all.push("spec.nodes.volumeIds (only mode remove-disks has volumes)".to_owned());
         }
@@ -360,6 +376,21 @@ mod tests {
         assert!(
             spec(r#"{"config":{"rebalance_disk":"True"}}"#).request().unwrap().is_within_brokers
         );
+    }
+
+    #[test]
+    fn field_of_another_mode_gets_a_warning() {
+        for (json, field) in [
+            (r#"{"brokers":[1]}"#, "spec.brokers"),
+            (
+                r#"{"mode":"remove-brokers","brokers":[1],"moveReplicasOffVolumes":[{"brokerId":1}]}"#,
+                "spec.moveReplicasOffVolumes",
+            ),
+            (r#"{"mode":"remove-disks","replicationThrottle":5}"#, "spec.replicationThrottle"),
+        ] {
+            let ignored = spec(json).ignored_fields();
+            assert!(ignored.len() == 1 && ignored[0].starts_with(field), "{ignored:?}");
+        }
     }
 
     #[test]

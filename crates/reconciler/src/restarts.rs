@@ -154,8 +154,14 @@ fn waits_for_acls(seen: &Observed, id: NodeId) -> bool {
 /// What may be restarted next, the best choice first.
 fn candidates(seen: &Observed) -> Vec<Nodes> {
     let Some(metadata) = &seen.metadata else { return Vec::new() };
-    if !seen.queue.restarts.is_empty() || !unnoticed(seen).is_empty() {
+    if !seen.queue.restarts.is_empty() {
         return Vec::new();
+    }
+    let due = || stale(seen).filter(|id| !waits_for_acls(seen, *id));
+    // A template can keep a pod from becoming ready although its node works. Its next pod may be the repair.
+    let not_ready = Nodes::from_iter(unnoticed(seen));
+    if !not_ready.is_empty() {
+        return Vec::from_iter(not_ready.is_subset(&due().collect()).then_some(not_ready));
     }
     let is_controller = |id| seen.roles(id).is_some_and(|it| it.is_controller);
     let rack = |id| seen.broker(id).and_then(|it| it.rack.as_deref());
@@ -172,7 +178,6 @@ fn candidates(seen: &Observed) -> Vec<Nodes> {
         true => (1, None),
         false => (2 + u8::from(has_moves(id)), rack(id)),
     };
-    let due = || stale(seen).filter(|id| !waits_for_acls(seen, *id));
     let Some(first) = due().map(group).min() else { return Vec::new() };
     let nodes: Nodes = due().filter(|id| group(*id) == first).collect();
     let rack = (first.1.is_some() && nodes.len() > 1).then(|| nodes.clone());
@@ -291,6 +296,11 @@ pub(crate) fn status(seen: &Observed) -> Option<(Reason, String)> {
         return Some((Reason::RestartBlocked, message));
     }
     let message = match current.is_empty() {
+        true if !unnoticed(seen).is_empty() => format!(
+            "Nodes [{}] are restarted when the pods of nodes [{}] are ready. If those never get ready, delete them one by one.",
+            join(&next),
+            join(&unnoticed(seen))
+        ),
         true => {
             format!(
                 "Nodes [{}] are restarted when no other node starts or stops, and the voters do not change.",

@@ -23,6 +23,11 @@ const KEEP_RECORDS: [&str; 6] = [
     "unclean.leader.election.enable",
 ];
 
+/// Whether the brokers' setting with this name decides which records are deleted.
+pub fn keeps_records(name: &str) -> bool {
+    KEEP_RECORDS.iter().any(|it| name.starts_with(it))
+}
+
 type Values = BTreeMap<String, String>;
 
 fn has_old_files(seen: &Observed) -> bool {
@@ -33,8 +38,7 @@ fn has_old_files(seen: &Observed) -> bool {
 /// lack the replacement. So a removed setting that keeps records has the value of the new files until all nodes have them.
 fn wanted<'a>(seen: &'a Observed, stored: &'a Values, name: &str) -> Option<&'a String> {
     seen.spec.dynamic_settings.get(name).or_else(|| {
-        let keeps_records = KEEP_RECORDS.iter().any(|it| name.starts_with(it));
-        let old = stored.get(name).filter(|_| keeps_records && has_old_files(seen))?;
+        let old = stored.get(name).filter(|_| keeps_records(name) && has_old_files(seen))?;
         Some(seen.spec.file_values.get(name).unwrap_or(old))
     })
 }

@@ -457,3 +457,21 @@ fn restored_pools_do_not_guess_their_brokers() {
     named.when(|it| it.pool(POOL).add_first = vec![NodeId(0)]);
     assert_eq!((named.ids("other"), named.ids(POOL)), (vec![1], vec![0]));
 }
+
+#[test]
+fn pod_that_never_becomes_ready_is_replaced_first() {
+    let mut world = with_controllers(3);
+    world.truth.pods.get_mut(&LAST).expect("it has one").is_ready = false;
+    assert!(world.when(|it| it.node(NodeId(0)).recipe.revision = 9).restarts().is_empty());
+    says(&world.kafka().message, "the pods of nodes [2] are ready");
+    assert_eq!(world.when(|it| it.node(LAST).recipe.revision = 9).restarts(), [2, 0]);
+}
+
+#[test]
+fn unreadable_annotation_stops_a_scale_down() {
+    let mut world = started(&[]);
+    world.pool(POOL).unreadable_annotation = Some("strimzi.io/remove-node-ids");
+    world.after(ScaleDown);
+    says(world.pool_warning(Reason::ScaleDownBlocked), "strimzi.io/remove-node-ids");
+    assert_eq!((world.ids(POOL), &world.truth.queue.removal), (vec![0, 1, 2], &None));
+}

@@ -273,3 +273,37 @@ fn nodes_with_both_roles_wait_for_one_whose_claims_are_deleted() {
     says(&world.kafka().message, "Node 2 would restart with empty volumes");
     assert_eq!(world.when(|it| it.lose_pods(&[LAST.0])).restarts(), [0, 1]);
 }
+
+/// The manifests still have changes that were refused, or that waited.
+#[test]
+fn restored_pools_take_their_roles_from_their_claims() {
+    let mut world = World { has_slow_nodes: true, ..World::default() };
+    world.truth.spec.version = "4.4.0".to_owned();
+    let (brokers, controllers) = (pool(1, true, false), pool(1, false, true));
+    let roles = [brokers.shape.roles, controllers.shape.roles];
+    for (name, spec, id, roles) in
+        [(POOL, controllers, 0, roles[0]), (CONTROLLERS, brokers, 7, roles[1])]
+    {
+        world.truth.pools.insert(name.to_owned(), spec);
+        world.truth.claims.insert(NodeId(id));
+        world.truth.pool_claims.insert((name.to_owned(), NodeId(id)));
+        world.truth.claim_roles.insert(NodeId(id), roles);
+    }
+    world.settle();
+    assert_eq!([POOL, CONTROLLERS].map(|it| world.truth.queue.shapes[it].roles), roles);
+    says(world.pool_warning(Reason::ChangeRefused), "roles cannot change");
+}
+
+#[test]
+fn claim_of_a_removed_node_brings_no_role_back() {
+    let mut world = World { has_slow_nodes: true, ..World::default() };
+    world.truth.spec.version = "4.4.0".to_owned();
+    world.truth.pools.insert(CONTROLLERS.to_owned(), pool(1, false, true));
+    for (id, is_broker) in [(7, false), (8, true)] {
+        world.truth.claims.insert(NodeId(id));
+        world.truth.pool_claims.insert((CONTROLLERS.to_owned(), NodeId(id)));
+        world.truth.claim_roles.insert(NodeId(id), pool(1, is_broker, true).shape.roles);
+    }
+    world.settle();
+    assert!(!world.truth.queue.shapes[CONTROLLERS].roles.is_broker);
+}
