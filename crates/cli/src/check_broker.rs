@@ -171,6 +171,10 @@ fn report(folders: &Folders<'_>, broker: NodeId) -> bool {
         outln!("{}", commands.join("\n"));
     }
     let mut problems = Vec::from_iter(folders.later_epoch());
+    problems.extend(folders.foreign_folder().map(|it| {
+        format!("{it}. Otherwise mount the right disk, or keep it stopped until other brokers lead: see docs/guide/elect.md")
+    }));
+    problems.extend(folders.empty_eligible_leader());
     problems.extend(folders.second_folders().into_iter().map(|(stray, folder)| {
         format!(
             "{} has records of the same partition as {}. If that partition was created again, the stray has the earlier ones. If its replica \
@@ -211,11 +215,21 @@ fn report(folders: &Folders<'_>, broker: NodeId) -> bool {
             "Broker {broker} has also had the directory with the id {id}. If it still has that one, name it too."
         );
     }
+    let unknown = folders.unknown_folders();
+    if let Some(first) = unknown.first() {
+        eprintln!(
+            "WARNING: the quorum does not give it {} folder(s) with records, such as {}. The broker will set them aside as strays. If those \
+             replicas were neither deleted nor moved, the controllers have lost metadata: see docs/guide/recover.md before you start it.",
+            unknown.len(),
+            first.display()
+        );
+    }
     let is_clean = commands.is_empty() && problems.is_empty();
     if is_clean {
         eprintln!(
-            "The folders of broker {broker} fit the quorum. Their records were not compared with other replicas. A missing replica can still \
-             lead after a forced election, or if the controllers' files allow unclean ones."
+            "The {}folders of broker {broker} fit the quorum. Their records were not compared with other replicas. A missing replica can still \
+             lead after a forced election, or if the controllers' files allow unclean ones.",
+            if unknown.is_empty() { "" } else { "other " }
         );
     }
     is_clean

@@ -148,7 +148,9 @@ fn check_log(node: &CombinedNode, dir: &Path) -> Result<(), Failure> {
         return Ok(());
     }
     let (log, shown, id) = (inspect(&InspectOptions::of(dir)).log, dir.display(), node.broker_id);
-    if log.kraft_version == 0 && log.end.offset > 0 {
+    // The version may be in a snapshot that is damaged or missing.
+    let is_known = log.start == 0 || log.snapshots.iter().any(|it| it.is_whole);
+    if log.kraft_version == 0 && log.end.offset > 0 && is_known {
         return Err(refused(format!(
             "the metadata log in {shown} has kraft.version 0, but {NEEDS_DYNAMIC_QUORUM}"
         )));

@@ -334,6 +334,12 @@ fn check_broker_puts_strays_back_by_topic_id() {
     says(quorate(&line), 1, "orders-0 are folders of one partition");
     says(quorate(&line[..4]), 0, &format!("has also had the directory with the id {disk}"));
 
+    for (name, topic) in [("newer-0", Uuid::from_u128(903)), ("orders-1", topic)] {
+        folder(name, topic);
+        fill(name);
+    }
+    says(check(&own.cluster_id, 11), 0, "does not give it 2 folder(s) with records");
+
     // A partition that is added again has the same topic id.
     folder("orders-0.99bb-stray", topic);
     says(check(&own.cluster_id, 11), 0, "fit the quorum");

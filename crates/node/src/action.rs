@@ -140,6 +140,8 @@ pub enum Action {
     Fatal {
         /// What happened, with offset and record, and what to do next.
         message: String,
+        /// It stops because the other controllers follow another leader, with another log.
+        has_other_quorum: bool,
     },
     /// The shutdown is complete: sync queued writes and exit with code 0.
     ShutdownComplete,

@@ -281,9 +281,13 @@ impl Node {
 
     /// This node's state is wrong. It must stop before it writes anything.
     pub(crate) fn fail(&mut self, message: String, out: &mut Vec<Action>) {
+        self.stop(message, false, out);
+    }
+
+    pub(crate) fn stop(&mut self, message: String, has_other_quorum: bool, out: &mut Vec<Action>) {
         if self.fatal.is_none() {
             out.push(Action::Log { level: LogLevel::Error, message: message.clone() });
-            out.push(Action::Fatal { message: message.clone() });
+            out.push(Action::Fatal { message: message.clone(), has_other_quorum });
             self.fatal = Some(message);
         }
     }

@@ -101,7 +101,7 @@ impl Node {
                 self.step_controller(now, event);
             }
             RaftAction::Log { level, message } => out.push(Action::Log { level, message }),
-            RaftAction::Stop { reason } => self.fail(reason, out),
+            RaftAction::Stop { reason } => self.stop(reason, true, out),
             RaftAction::ShutdownComplete => out.push(Action::ShutdownComplete),
         }
     }

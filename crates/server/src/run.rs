@@ -530,8 +530,12 @@ impl Server {
     ) -> i32 {
         let runtime = &runtimes.listeners;
         let telemetry = self.context.telemetry.clone();
-        let signals =
-            shut_down_on_signal(&runtimes.signals, self.queue.clone(), telemetry.clone(), broker);
+        let signals = shut_down_on_signal(
+            &runtimes.signals,
+            self.queue.clone(),
+            telemetry.clone(),
+            broker.clone(),
+        );
         early_exit.inspect(AbortHandle::abort);
         runtime.spawn(print_when_ready(self.views, node_id, self.listeners));
         for bound in bound {
@@ -539,6 +543,9 @@ impl Server {
         }
         drop((self.context, self.queue));
         let ended = self.core.join();
+        // The broker has passed its checks with this log. During a controlled shutdown it would follow the other quorum, and lead empty.
+        let has_given_way = telemetry.has_given_way.load(std::sync::atomic::Ordering::Relaxed);
+        broker.filter(|_| has_given_way).inspect(|it| runtimes.signals.block_on(it.kill()));
         let (synced, written) = runtimes.end(LAST_ANSWERS, || {
             self.audit.close();
             self.observations.finish();

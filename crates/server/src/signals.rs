@@ -116,7 +116,7 @@ async fn handle(
             tracing::info!("ignoring {name}: the shutdown has already begun");
         } else {
             if let Some(broker) = &broker {
-                let _ = tokio::time::timeout(LAST_CHANCE, broker.kill()).await;
+                broker.kill().await;
             }
             core.fail("received a second stop signal during shutdown".to_owned(), exit::FAILED);
             // The core thread does not react while it waits for a disk that hangs.

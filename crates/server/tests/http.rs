@@ -159,6 +159,9 @@ fn health_and_status_follow_the_view() {
         assert_eq!(http.get(&format!("/safe-to-stop?{query}")).0, 400, "{query}");
     }
     assert_eq!(status["waits_for"]["what"], "the leader is silent");
+    http.board.telemetry.missing_file.replace(Some("a file is gone".to_owned()));
+    assert!(http.get("/status").1.contains("could not start again: a file is gone"));
+    http.board.telemetry.missing_file.replace(None);
     assert_eq!(status["image_hash"]["offset"], 9);
     let hash = format!("{:016x}", http.board.image().content_hash());
     assert_eq!(status["image_hash"]["hash"], hash.as_str());

@@ -186,7 +186,7 @@ impl Driver {
                 Action::Publish { view, applied } => {
                     self.published = Some((applied, view.image.content_hash()));
                 }
-                Action::Fatal { message } => self.fatal = Some(message),
+                Action::Fatal { message, .. } => self.fatal = Some(message),
                 Action::Log { level: LogLevel::Error, message } => self.errors.push(message),
                 Action::Log { level: LogLevel::Incident(_), message } => {
                     self.incidents.push(message)

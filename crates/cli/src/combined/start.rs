@@ -2,6 +2,7 @@
 
 use super::check_if_new;
 use crate::failure::Failure;
+use quorate_base::NodeId;
 use quorate_config::combined::CombinedNode;
 use quorate_inspect::BrokersCopy;
 use quorate_server::broker::{BROKER_PROPERTIES, BrokerCheck, is_program};
@@ -108,8 +109,20 @@ fn check_cluster(node: &CombinedNode) -> Result<(), String> {
             of_broker.display(),
             of_controller.display()
         )),
-        _ => Ok(()),
+        _ => node.broker_dirs.iter().try_for_each(|dir| check_owner(dir, node.broker_id)),
     }
+}
+
+/// Another broker's disk would look like a lost one.
+fn check_owner(dir: &Path, broker: NodeId) -> Result<(), String> {
+    let meta = MetaProperties::load(&FileDisk, dir).ok().flatten();
+    meta.filter(|it| it.node_id != broker).map_or(Ok(()), |it| {
+        Err(format!(
+            "{} belongs to node {}. Mount the right disk. Do not format it",
+            dir.display(),
+            it.node_id
+        ))
+    })
 }
 
 fn protect_brokers_copy(node: &CombinedNode) -> Result<Option<String>, String> {

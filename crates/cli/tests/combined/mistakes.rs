@@ -1,6 +1,7 @@
 //! Wrong directories, deleted files and disks that hang on a combined node.
 
 use super::*;
+use crate::support::running;
 use quorate_ops::health::TimedReport;
 use quorate_ops::stop_node::enough_can_vote;
 use quorate_storage::{Disk, FileDisk};
@@ -396,4 +397,59 @@ fn broker_without_its_last_replica_waits_for_the_operator() {
     node.await_broker(0);
     node.await_text("log", "started the broker as process");
     assert!(!names_wait());
+}
+
+#[test]
+fn disk_of_another_broker_is_named() {
+    let node = Combined::formatted();
+    node.shell("sed -i s/node.id=1/node.id=2/ more/meta.properties");
+    let _server = node.start();
+    node.await_text("log", "more belongs to node 2");
+    assert_eq!(node.read("starts"), "");
+}
+
+#[test]
+fn broker_log_without_its_snapshot_does_not_stop_the_controller() {
+    let node = Combined::formatted();
+    node.run(|| ());
+    // Only the later segments of a log are left.
+    let batch =
+        quorate_protocol::batch::encode_data_batch(50, 1, 1000, &[bytes::Bytes::from_static(b"x")]);
+    node.shell("rm -r data-controller data/__cl*/*");
+    fs::write(node.path(&format!("data/__cluster_metadata-0/{:020}.log", 50)), batch).unwrap();
+    says(node.format(&["--no-initial-controllers", "--ignore-formatted"]), 0, "");
+}
+
+/// In a controlled shutdown, it would find the right quorum, and lead its partitions with empty logs.
+#[test]
+fn broker_is_killed_when_its_controller_gives_way() {
+    let (first, node) = (running::alone(&[]), Combined::new());
+    let second = crate::quorum::added(&first, 2);
+    let servers = format!(
+        "node.id=11\ncontroller.quorum.bootstrap.servers=ADDRESS,{},{}",
+        first.address, second.address
+    );
+    node.configure(&format!("{servers}\ncontroller.quorum.auto.join.enable=true"));
+    let format = |how| {
+        let line = ["storage", "format", "-t", "cluster-A", "-c", &node.path("node"), how];
+        says(quorate(&line), 0, "");
+    };
+    format("--no-initial-controllers");
+    let server = node.start();
+    let voters =
+        || Some(Admin::connect(&first.address).ok()?.describe_quorum().ok()?.current_voters.len());
+    wait_for("it votes", || voters().filter(|it| *it == 3));
+    wait_for("that is committed", || decides(&first.address).then_some(()));
+    let earlier = node.await_broker(0);
+    drop(server);
+    await_end(earlier);
+    let stopped = [first, second].map(|it| (it.address.clone(), it.stop().0));
+    node.shell("rm -r data more data-controller starts; touch hold");
+    node.configure(&servers);
+    format("--standalone");
+    let server = node.start();
+    let broker = node.await_broker(0);
+    let _others = stopped.map(|(address, it)| running::spawn(it, address));
+    assert_eq!(server.exit_code(), Some(3));
+    assert!(!runs(broker), "{}", node.read("log"));
 }

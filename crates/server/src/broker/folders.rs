@@ -2,12 +2,14 @@
 
 use quorate_base::{NodeId, Uuid};
 use quorate_controller::cluster_view::ClusterView;
-use quorate_metadata::Image;
-use quorate_ops::last_replicas::{is_known_directory, is_next_leader, replicas};
+use quorate_metadata::{Image, Partition};
+use quorate_ops::last_replicas::{
+    is_known_directory, is_next_leader, replicas, should_give_up_eligibility,
+};
 use quorate_ops::what_if::TopicPartition;
 use quorate_storage::{
-    EPOCH_CHECKPOINT, FileDisk, META_PROPERTIES, MetaProperties, PARTITION_METADATA, parse_epochs,
-    topic_in_partition_metadata,
+    EPOCH_CHECKPOINT, FileDisk, META_PROPERTIES, METADATA_DIR, MetaProperties, PARTITION_METADATA,
+    parse_epochs, topic_in_partition_metadata,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::{FileExt, MetadataExt};
@@ -26,6 +28,9 @@ pub(super) const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 /// Has a line `TOPIC PARTITION OFFSET` for each log that begins within a segment. It knows no topic ids.
 const START_OFFSETS: &str = "log-start-offset-checkpoint";
 
+/// Kafka creates it at each start. If it is missing, Kafka only checks more of its logs after a crash.
+const RECOVERY_POINTS: &str = "recovery-point-offset-checkpoint";
+
 /// What a log directory had at one moment.
 #[derive(Clone, Debug)]
 pub struct Listing {
@@ -34,6 +39,8 @@ pub struct Listing {
     pub(super) device: Option<u64>,
     /// `None` if it was not formatted.
     id: Option<Uuid>,
+    /// Whether Kafka has run on it. Otherwise somebody has copied its folders there.
+    was_used: bool,
     /// The topic id of each folder that has one. Kafka sets a folder aside unless it has the right one.
     folders: BTreeMap<String, Uuid>,
     /// The names of the folders that it has set aside, by topic id and partition. Kafka never deletes them, so some may be years old.
@@ -59,7 +66,8 @@ impl Listing {
         }
         let folders = folders_in(dir);
         let [strays, deleted] = [STRAY, "-delete"].map(|it| with_ending(&folders, it));
-        Some(Listing { dir: dir.to_owned(), device, id, strays, deleted, folders })
+        let was_used = dir.join(RECOVERY_POINTS).exists();
+        Some(Listing { dir: dir.to_owned(), device, id, was_used, strays, deleted, folders })
     }
 
     /// The folders in which Kafka has set this partition aside.
@@ -128,6 +136,11 @@ fn last_segment(folder: &Path) -> Option<(String, u64)> {
     fs::read_dir(folder).ok()?.flatten().filter_map(segment).max()
 }
 
+/// Whether anything was ever written to a partition's folder.
+fn has_records(folder: &Path) -> bool {
+    last_segment(folder).is_some_and(|(name, size)| size > 0 || !name.starts_with(&"0".repeat(20)))
+}
+
 /// The indexes of a folder's last segment, if they still have the zeros that Kafka reserves while a log is open.
 ///
 /// Kafka never closes a stray. After a clean stop, it trusts the last entry, takes the segment for one from 1970, and deletes it.
@@ -164,6 +177,11 @@ impl Stray {
     }
 }
 
+/// The directories with which a broker has registered.
+fn registered(image: &Image, broker: NodeId) -> &[Uuid] {
+    image.cluster.broker(broker).map_or(&[], |it| &it.directories)
+}
+
 /// The log directories of a stopped broker, next to the metadata of its quorum.
 pub struct Folders<'a> {
     image: &'a Image,
@@ -178,7 +196,7 @@ impl<'a> Folders<'a> {
     /// `listings` has an entry for each of the broker's `log.dirs`.
     pub fn new(image: &'a Image, broker: NodeId, listings: &'a [Option<Listing>]) -> Folders<'a> {
         let present = BTreeSet::from_iter(listings.iter().flatten().filter_map(|it| it.id));
-        let registered = image.cluster.broker(broker).map_or(&[][..], |it| &it.directories);
+        let registered = registered(image, broker);
         let assigned = replicas(image, broker).filter_map(|(_, it)| it.directory_on(broker));
         let mut known =
             assigned.chain(registered.iter().copied()).filter(|it| is_known_directory(*it));
@@ -188,12 +206,51 @@ impl<'a> Folders<'a> {
         Folders { image, broker, listings, have_disks_changed: has_lost_disk || has_new_disk }
     }
 
-    /// Whether the broker has had this replica in that directory, and would create it again, empty.
+    /// Whether the broker has had this replica in that directory, and would create it again, empty, or use an older one.
     pub(super) fn lacks(&self, partition: &TopicPartition, directory: Uuid) -> bool {
         self.has_no_folder(partition)
             && (self.is_created_elsewhere(directory)
                 || self.has_stray(partition, directory)
                 || self.deleted_folder(partition).is_some())
+            || self.foreign_home(partition, directory).is_some()
+    }
+
+    /// The directory with this replica's folder, if the broker has run on it without this quorum. It may be a former disk, or the broker
+    /// has created the folder under a quorum that was formatted by mistake.
+    fn foreign_home(&self, partition: &TopicPartition, directory: Uuid) -> Option<&Listing> {
+        let is_there = self.listings.iter().flatten().any(|it| it.id == Some(directory));
+        if is_there || !is_known_directory(directory) {
+            return None;
+        }
+        let (home, _) = self.folder(partition)?;
+        let is_registered =
+            home.id.is_some_and(|id| registered(self.image, self.broker).contains(&id));
+        (home.was_used && !is_registered).then_some(home)
+    }
+
+    /// What to do if the broker could lead with such a folder.
+    pub fn foreign_folder(&self) -> Option<String> {
+        let mut all =
+            replicas(self.image, self.broker).filter(|(name, it)| self.could_lead(name, it));
+        all.find_map(|(name, it)| {
+            let directory = it.directory_on(self.broker)?;
+            let dir = &self.foreign_home(&name, directory)?.dir;
+            Some(format!(
+                "{} has a folder {name}, but the quorum knows that replica in another directory, with the id {directory}. This one may be a \
+                 former disk, or from a start with the wrong quorum. Its folders count as lost. Only if they have the latest records, as \
+                 after a restore, stop the node and delete {}",
+                dir.display(),
+                dir.join(RECOVERY_POINTS).display()
+            ))
+        })
+    }
+
+    /// Whether it has no folder for a partition that another broker leads. Somebody may have deleted a damaged follower.
+    pub(super) fn lacks_led(&self, partition: &TopicPartition) -> bool {
+        let known = self
+            .topic_id(partition)
+            .and_then(|it| self.image.topics.partition(it, partition.partition));
+        known.is_some_and(|it| it.leader().is_some()) && self.has_no_folder(partition)
     }
 
     /// Whether no directory that works has it.
@@ -299,11 +356,7 @@ impl<'a> Folders<'a> {
             let (topic, (_, folder)) = (self.topic_id(&name)?, self.folder(&name)?);
             let mut strays =
                 self.listings.iter().flatten().flat_map(|it| it.strays_of(&name, topic));
-            let has_records = |it: &PathBuf| {
-                last_segment(it)
-                    .is_some_and(|(name, size)| size > 0 || !name.starts_with(&"0".repeat(20)))
-            };
-            Some((strays.find(has_records)?, folder))
+            Some((strays.find(|it| has_records(it))?, folder))
         });
         found.collect()
     }
@@ -318,10 +371,8 @@ impl<'a> Folders<'a> {
 
     /// The ids of the directories with which the broker has registered, and that are not among these.
     pub fn absent_directories(&self) -> Vec<Uuid> {
-        let registered =
-            self.image.cluster.broker(self.broker).map_or(&[][..], |it| &it.directories);
         let is_absent = |id: &Uuid| self.listings.iter().flatten().all(|it| it.id != Some(*id));
-        registered.iter().copied().filter(is_absent).collect()
+        registered(self.image, self.broker).iter().copied().filter(is_absent).collect()
     }
 
     /// Folders that Kafka is about to delete, of replicas that the quorum has and that have no other folder.
@@ -346,15 +397,52 @@ impl<'a> Folders<'a> {
         trusted.filter_map(|(_, folder)| padded_indexes(&folder)).flatten()
     }
 
-    /// The partitions that the broker could lead with an empty log, even after it has got its strays back. It cannot see whether the
-    /// controllers' files allow unclean elections.
+    /// It cannot see whether the controllers' files allow unclean elections.
+    fn could_lead(&self, name: &TopicPartition, partition: &Partition) -> bool {
+        let (config, topic) = (Default::default(), self.image.topics.by_name(&name.topic));
+        let view = ClusterView::new(self.image, &config);
+        is_next_leader(partition, self.broker)
+            || topic.is_some_and(|it| view.topic_rules(it).unclean_election)
+    }
+
+    /// What to do if the broker is an eligible leader for a replica that it lacks, while another broker leads.
+    pub fn empty_eligible_leader(&self) -> Option<String> {
+        let (name, _) = replicas(self.image, self.broker).find(|(name, it)| {
+            let is_aside = it.directory_on(self.broker).is_some_and(|it| self.has_stray(name, it));
+            it.elr().contains(&self.broker) && self.lacks_led(name) && !is_aside
+        })?;
+        // Without this file, it gives up its eligibility when it registers.
+        let file = self.listings.first()?.as_ref()?.dir.join(CLEAN_SHUTDOWN);
+        let remedy = match should_give_up_eligibility(self.image, self.broker, |it, _| self.lacks_led(it)) {
+            _ if !file.exists() => return None,
+            true => format!("delete {}: it then starts as after a crash, and is no longer eligible", file.display()),
+            false => "start it only while that partition's leader is sure to keep running until this broker is in sync. Other \
+                      partitions wait for this broker, so it must stay eligible".to_owned(),
+        };
+        Some(format!(
+            "it is an eligible leader of {name}, but has no folder for it, so a clean election could erase the other replicas. Check that \
+             you have given all of its log.dirs. If so, {remedy}"
+        ))
+    }
+
+    /// The folders with records of replicas that the quorum does not give this broker. It sets them aside at its start.
+    pub fn unknown_folders(&self) -> Vec<PathBuf> {
+        let unknown = self.listings.iter().flatten().flat_map(|home| {
+            let is_unknown = |(name, topic): &(&String, &Uuid)| {
+                let index = name.rsplit('-').next().and_then(|it| it.parse().ok());
+                let known = |index| self.image.topics.partition(**topic, index);
+                *name != METADATA_DIR
+                    && index.is_some_and(|it| !known(it).is_some_and(|it| it.is_on(self.broker)))
+            };
+            home.folders.iter().filter(is_unknown).map(|(name, _)| home.dir.join(name))
+        });
+        unknown.filter(|it| has_records(it)).collect()
+    }
+
+    /// The partitions that the broker could lead with an empty log, even after it has got its strays back.
     pub fn empty_leaders(&self) -> Vec<TopicPartition> {
-        let config = Default::default();
         let found = replicas(self.image, self.broker).filter_map(|(name, it)| {
-            let topic = self.image.topics.by_name(&name.topic)?;
-            let takes_any =
-                ClusterView::new(self.image, &config).topic_rules(topic).unclean_election;
-            let is_empty = (takes_any || is_next_leader(it, self.broker))
+            let is_empty = self.could_lead(&name, it)
                 && self.has_no_folder(&name)
                 && !self.has_stray(&name, it.directory_on(self.broker)?);
             is_empty.then_some(name)

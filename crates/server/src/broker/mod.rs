@@ -41,6 +41,9 @@ const STABLE_AFTER: Duration = Duration::from_secs(120);
 /// How long a stopping controller stays for the controlled shutdown of other brokers.
 const OTHER_BROKERS: Duration = Duration::from_secs(10);
 
+/// How long the supervisor can take to kill the broker.
+const KILL_WAIT: Duration = Duration::from_secs(2);
+
 /// The pause after a [`BrokerCheck`] or a start has failed. Each attempt reads whole logs.
 const CHECK_AGAIN: Duration = Duration::from_secs(15);
 
@@ -114,10 +117,10 @@ impl SupervisedBroker {
         }
     }
 
-    /// Kills the broker, and waits for its end.
+    /// Kills the broker, and waits for its end unless a disk hangs.
     pub async fn kill(&self) {
         self.orders.send_replace(Order::Kill);
-        self.orders.closed().await;
+        let _ = tokio::time::timeout(KILL_WAIT, self.orders.closed()).await;
     }
 }
 
@@ -185,6 +188,7 @@ impl Supervisor {
                         "the broker ended ({status}) and is started again in {} s. The controller keeps running. {advice}",
                         pause.as_secs()));
                 }
+                _ if self.is(Order::Kill) => {}
                 _ => tracing::info!(
                     "stopping the broker first. Without a majority of the controllers that takes five minutes; a second \
                      stop signal kills it"
@@ -359,8 +363,8 @@ impl Supervisor {
         let is_late = || since.elapsed() >= self.node.stop_timeout || self.is(Order::Kill);
         if !child::stop(send, is_running, is_late) {
             tracing::warn!(
-                "killed the broker, which had not stopped after {} s (quorate.broker.stop.timeout.ms, or a second stop \
-                 signal). It checks its logs at its next start",
+                "killed the broker, which had not stopped after {} s (quorate.broker.stop.timeout.ms, a second stop \
+                 signal, or a controller that gives way to another quorum). It checks its logs at its next start",
                 since.elapsed().as_secs()
             );
         }

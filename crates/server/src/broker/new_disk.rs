@@ -127,7 +127,9 @@ impl DiskCheck {
             let stray = first.strays().find(|it| matters(&it.partition));
             let deleted = || first.deleted_folders().find(|(it, _)| matters(it)).map(|(_, it)| it);
             let aside = stray.map(|it| it.folder).or_else(deleted);
-            return Err(aside.map(|it| self.advise_renaming(&it)).unwrap_or_default() + &why);
+            let foreign = || first.foreign_folder().map(|it| format!("{it}. Otherwise: "));
+            let advice = aside.map(|it| self.advise_renaming(&it)).or_else(foreign);
+            return Err(advice.unwrap_or_default() + &why);
         }
         if wait.accepted.is_some() {
             tracing::warn!(
@@ -142,7 +144,8 @@ impl DiskCheck {
             );
             remove(&index)?;
         }
-        if should_give_up_eligibility(view.image(), self.broker, lacks) {
+        let is_gone = |it: &TopicPartition, directory| lacks(it, directory) || now.lacks_led(it);
+        if should_give_up_eligibility(view.image(), self.broker, is_gone) {
             tracing::warn!(
                 "the broker lacks replicas for which it is an eligible leader, so it starts as after a crash"
             );

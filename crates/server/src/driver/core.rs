@@ -25,6 +25,7 @@ use quorate_node::{Action, Event, LogLevel, Node, NodeConfig, Recovered, Request
 use quorate_protocol::AnyResponse;
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 use tokio::sync::{oneshot, watch};
 
@@ -389,7 +390,8 @@ impl Core {
                 Action::Explain { token, why } => self.writings.explained(token, why),
                 Action::Resume { token } => self.writings.resumed(token),
                 Action::Log { level, message } => log(&self.tools.telemetry, level, &message),
-                Action::Fatal { message } => {
+                Action::Fatal { message, has_other_quorum } => {
+                    self.tools.telemetry.has_given_way.store(has_other_quorum, Relaxed);
                     self.meter.failed();
                     tracing::error!("stopping: {message}");
                     return Some(NodeExit { exit_code: exit::REFUSED });

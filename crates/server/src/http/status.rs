@@ -1,11 +1,14 @@
 //! `/status`: the state of the node in JSON, for people and scripts.
 
-use super::health::{self, VoterHealth, endpoints};
+use super::health::{self, StopCheck, VoterHealth, endpoints};
 use super::levels;
 use super::state::HttpState;
 use crate::driver::meter::CoreView;
 use quorate_base::{NodeId, Now, OffsetAndEpoch, Time};
 use quorate_client::host_port;
+use quorate_ops::health::{Reports, TimedReport};
+use quorate_ops::report::NodeReport;
+use quorate_ops::stop_node::{can_return, migration_can_continue};
 use quorate_raft::ReplicaStatus;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -27,13 +30,15 @@ pub fn status(state: &HttpState, hash: Option<(i64, u64)>) -> Value {
         "uptime_ms": millis(now.time.since(Time::ZERO)),
         "alive": alive.is_none(),
         "ready": report.not_ready.is_none(),
-        "not_ready_reason": report.not_ready.or(alive),
+        "not_ready_reason": report.not_ready.clone().or(alive),
         "incidents": report.incidents,
+        "migration_problem": report.migration_problem,
         "fast_fencing": report.fast_fencing,
         "fast_fencing_advice": report.fast_fencing.text(&own_address(state), &other_voters),
     });
     if let Some(view) = view.as_deref() {
         extend(&mut out, of_view(state, view, now));
+        out["safe_to_stop"] = may_stop(me.node_id, view, now, &report);
     }
     if let Some((offset, hash)) = hash {
         out["image_hash"] = json!({ "offset": offset, "hash": format!("{hash:016x}") });
@@ -106,7 +111,6 @@ fn of_view(state: &HttpState, view: &CoreView, now: Now) -> Value {
             "what": why,
             "due_in_ms": millis(at.since(now.time)),
         })),
-        "safe_to_stop": may_stop(state, view, now),
         "as_of_ms_ago": millis(now.time.since(view.at.time)),
     })
 }
@@ -122,9 +126,16 @@ fn own_address(state: &HttpState) -> String {
     listener.map_or_else(|| "HOST:PORT".to_owned(), |it| host_port(&it.host, it.port))
 }
 
-fn may_stop(state: &HttpState, view: &CoreView, now: Now) -> Value {
-    let me = state.identity.node_id;
-    let verdict = health::is_safe_to_stop(view, me, me, now);
+/// Unlike `/safe-to-stop`, it asks no other controller.
+fn may_stop(me: NodeId, view: &CoreView, now: Now, report: &NodeReport) -> Value {
+    let mut verdict = health::is_safe_to_stop(view, me, me, now);
+    let own =
+        TimedReport { report: report.clone(), asked_ms: now.wall_ms, received_ms: now.wall_ms };
+    let reports = Reports::from([(me, Ok(own))]);
+    let checked = can_return(&reports, me).and_then(|()| migration_can_continue(&reports, me));
+    if let (Some(true), Err(why)) = (verdict.answer, checked) {
+        verdict = StopCheck { answer: Some(false), why };
+    }
     // The node to ask, if this one does not know the result.
     let ask = view.node.quorum.leader.filter(|_| verdict.answer.is_none());
     json!({ "answer": verdict.answer, "ask": ask, "reason": verdict.why })

@@ -131,7 +131,7 @@ impl World {
                     self.trace.line(self.now, &who(id), &format!("says: {message}"));
                 }
             }
-            Action::Fatal { message } => self.gives_up(id, &message),
+            Action::Fatal { message, .. } => self.gives_up(id, &message),
             Action::ShutdownComplete => self.shut_down(id),
         }
     }

@@ -477,3 +477,40 @@ fn folder_that_is_about_to_be_deleted_holds_the_broker() {
     node.change(0, &[2], &[]);
     assert_eq!(node.start(), Ok(()), "a former replica needs nothing");
 }
+
+#[test]
+fn folder_on_a_disk_that_the_quorum_never_had_is_no_replica() {
+    let node = Node::new();
+    node.rescue("a-1");
+    assert_eq!(node.start(), Ok(()), "the operator has copied the folders");
+    fs::write(node.path("recovery-point-offset-checkpoint"), "").unwrap();
+    let why = node.start().unwrap_err();
+    assert!(why.contains("former disk") && why.contains(ELECTIONS), "{why}");
+    let listings = [Listing::read(node.home.path(), None)];
+    assert!(Folders::new(&node.image, NodeId(1), &listings).foreign_folder().is_some());
+}
+
+#[test]
+fn eligible_broker_whose_folder_was_deleted_starts_as_after_a_crash() {
+    let mut node = Node::new();
+    node.rescue("a-1");
+    fs::write(node.path(CLEAN_SHUTDOWN), "").unwrap();
+    let listings = [Listing::read(node.home.path(), None)];
+    for (elr, is_clean) in [(&[][..], true), (&[1], false)] {
+        node.change(0, &[2], elr);
+        let advice = Folders::new(&node.image, NodeId(1), &listings).empty_eligible_leader();
+        assert_eq!(advice.map(|it| it.contains(CLEAN_SHUTDOWN)), (!is_clean).then_some(true));
+        assert_eq!((node.start(), node.path(CLEAN_SHUTDOWN).exists()), (Ok(()), is_clean));
+    }
+}
+
+#[test]
+fn empty_eligible_leader_is_named_although_another_partition_waits_for_it() {
+    let mut node = Node::new();
+    fs::write(node.path(CLEAN_SHUTDOWN), "").unwrap();
+    node.change(0, &[2], &[1]);
+    node.change(2, &[], &[1]);
+    let listings = [Listing::read(node.home.path(), None)];
+    let advice = Folders::new(&node.image, NodeId(1), &listings).empty_eligible_leader().unwrap();
+    assert!(advice.contains("a-0") && !advice.contains(CLEAN_SHUTDOWN), "{advice}");
+}
