@@ -38,16 +38,6 @@ fn is_ending(claim: &PersistentVolumeClaim) -> bool {
     claim.metadata.deletion_timestamp.is_some()
 }
 
-/// The value of the annotation [`ROLES`].
-pub fn roles_text(roles: Roles) -> &'static str {
-    match (roles.is_broker, roles.is_controller) {
-        (true, true) => "broker,controller",
-        (true, false) => "broker",
-        (false, true) => "controller",
-        (false, false) => "",
-    }
-}
-
 fn marked_roles(claim: &PersistentVolumeClaim) -> Option<Roles> {
     let names = Vec::from_iter(annotation(claim, ROLES)?.split(','));
     Some(specs::roles(&json!({ "roles": names }))).filter(|it| *it != Roles::default())

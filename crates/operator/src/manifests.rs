@@ -1,6 +1,5 @@
 //! The manifests of a cluster's nodes. Pure: the same resources and the same queue always give the same text.
 
-use crate::claims::roles_text;
 use crate::exposure::Exposure;
 use crate::objects::{
     BROKER_ROLE, CERTIFICATE_END, CERTIFICATE_ISSUER, CLUSTER, CLUSTER_ID, COMPONENT,
@@ -12,7 +11,7 @@ use crate::properties::{BOOTSTRAP, RACK_VARIABLE};
 use crate::secrets::Secrets;
 use crate::security::authentication;
 use crate::services::FORMAT_ARGUMENT;
-use crate::specs::{is_dynamic, quantity, settings};
+use crate::specs::{is_dynamic, quantity, roles_text, settings};
 use crate::support::rack_label;
 use crate::templates::add_metadata;
 use k8s_openapi::api::core::v1::Pod;

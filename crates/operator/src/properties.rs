@@ -1,7 +1,7 @@
 //! The settings in a node's `server.properties`.
 
 use crate::manifests::{CONTROLLER_PORT, ClusterSpec, REPLICATION_PORT};
-use crate::specs::settings;
+use crate::specs::{roles_text, settings};
 use crate::support::rack_label;
 use crate::user_settings::escape;
 use quorate_base::NodeId;
@@ -58,12 +58,10 @@ impl ClusterSpec<'_> {
             protocols.extend(clients.map(|it| format!("{}:{}", it.kafka_name(), it.protocol())));
         }
         all.extend(self.security_settings(roles));
-        let names = [("broker", roles.is_broker), ("controller", roles.is_controller)];
-        let names = names.iter().filter(|(_, has)| *has).map(|(role, _)| *role);
         let directories =
             volumes.iter().map(|it| Volume::log_directory(&it.name, id)).collect::<Vec<_>>();
         let own = [
-            ("process.roles", names.collect::<Vec<_>>().join(",")),
+            ("process.roles", roles_text(roles).to_owned()),
             ("node.id", id.to_string()),
             self.quorum_setting(),
             ("controller.listener.names", CONTROLLER_LISTENER.to_owned()),

@@ -157,6 +157,16 @@ pub fn roles(pool: &Value) -> Roles {
     Roles { is_broker: has_role("broker"), is_controller: has_role("controller") }
 }
 
+/// The roles as in Kafka's `process.roles`.
+pub fn roles_text(roles: Roles) -> &'static str {
+    match (roles.is_broker, roles.is_controller) {
+        (true, true) => "broker,controller",
+        (true, false) => "broker",
+        (false, true) => "controller",
+        (false, false) => "",
+    }
+}
+
 fn volume_id(volume: &Value) -> u32 {
     volume["id"].as_u64().and_then(|it| u32::try_from(it).ok()).unwrap_or_default()
 }
