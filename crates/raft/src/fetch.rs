@@ -225,12 +225,14 @@ impl AsLeader<'_> {
         if is_growing { synced } else { self.log.end().offset }
     }
 
-    /// Whether this observer has been running since before `recover` or `restore`, and may know lost topics. With a snapshot, Kafka's
+    /// Whether this node has been running since before `recover` or `restore`, and may know lost topics. With a snapshot, Kafka's
     /// broker would delete their data. After a restart it only sets that aside, and has no high watermark at first. Brokers before
-    /// 4.1 never send theirs, which reads as the highest offset.
+    /// 4.1 never send theirs, which reads as the highest offset. Kafka's voter may be a broker too. Quorate's voter, which shows or
+    /// wants a pass, compares the logs itself.
     fn has_run_through_recovery(&self, replica: ReplicaKey, requested: &FetchParams) -> bool {
+        let is_quorate = requested.pass.is_some() || requested.without_pass.is_some();
         (1..Offset::MAX).contains(&requested.high_watermark)
-            && !self.voters().contains(replica)
+            && !(is_quorate && self.voters().contains(replica))
             && self.has_forgotten_recovery_since(requested.last_epoch)
     }
 
@@ -254,7 +256,7 @@ impl AsLeader<'_> {
     fn ask_for_restart(&mut self, cx: &mut Cx, id: NodeId) {
         let why = format!(
             "node {id} seems to have been running since before this quorum was recovered or restored. It gets no metadata, because \
-             a running broker would delete the data of lost topics. A broker exits now, with a message about truncation. Restart it"
+             a running broker would delete the data of lost topics. Kafka exits now, with a message about truncation. Restart it"
         );
         self.warn_once_a_minute(cx, id, why);
     }

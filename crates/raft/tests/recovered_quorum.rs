@@ -316,22 +316,7 @@ fn broker_that_ran_through_a_recovery_gets_a_snapshot_only_after_its_restart() {
         (LATER, LATER, 10, false),
         (LATER, LATER - 9, 10, true),
     ] {
-        let (mut one, _) = Setup {
-            state: Some(epoch(LATER)),
-            log: quorate_raft::LogSummary {
-                start: 50,
-                end: at(60, LATER),
-                epoch_starts: vec![(LATER, 50)],
-            },
-            snapshots: vec![at(50, LATER)],
-            committed: Some(at(50, LATER)),
-            last_recovery: Some(last_recovery),
-            ..Setup::default()
-        }
-        .start();
-        one.lead();
-        one.synced();
-        one.fetched(2, one.raft.log_end().offset);
+        let mut one = leader_after_a_snapshot(last_recovery);
         let mut fetch = fetch_by(key(11), one.raft.epoch(), 10, last_epoch);
         fetch.topics[0].partitions[0].high_watermark = high_watermark;
         let actions = one.ask(18, PeerRequest::Fetch(fetch));
@@ -344,6 +329,48 @@ fn broker_that_ran_through_a_recovery_gets_a_snapshot_only_after_its_restart() {
         assert_eq!((0..high_watermark).contains(&truncates_at), is_refused, "that ends a broker");
         assert_eq!(warnings(&actions).contains("Restart it"), is_refused);
     }
+}
+
+/// Its log begins at offset 50, in the epoch [`LATER`].
+fn leader_after_a_snapshot(last_recovery: i32) -> Replica {
+    let (mut one, _) = Setup {
+        state: Some(epoch(LATER)),
+        log: quorate_raft::LogSummary {
+            start: 50,
+            end: at(60, LATER),
+            epoch_starts: vec![(LATER, 50)],
+        },
+        snapshots: vec![at(50, LATER)],
+        committed: Some(at(50, LATER)),
+        last_recovery: Some(last_recovery),
+        ..Setup::default()
+    }
+    .start();
+    one.lead();
+    one.synced();
+    one.fetched(2, one.raft.log_end().offset);
+    one
+}
+
+/// It may be a broker too.
+#[test]
+fn kafkas_voter_that_ran_through_a_restore_gets_no_snapshot() {
+    use quorate_protocol::own_tags::{LACKS_PASS, PASS};
+    let offered = |(high_watermark, tag): (i64, Option<(u32, &[u8])>)| {
+        let mut one = leader_after_a_snapshot(LATER);
+        let mut fetch = fetch_by(key(3), one.raft.epoch(), 10, 4);
+        let partition = &mut fetch.topics[0].partitions[0];
+        partition.high_watermark = high_watermark;
+        if let Some((tag, value)) = tag {
+            partition.unknown_tags.insert(tag, value.to_vec().into());
+        }
+        let actions = one.ask(18, PeerRequest::Fetch(fetch));
+        let AnyResponse::Fetch(response) = answered(&actions) else { panic!("{actions:?}") };
+        response.responses[0].partitions[0].snapshot_id.end_offset
+    };
+    assert_eq!([(10, None), (-1, None)].map(offered), [-1, 50], "before and after its restart");
+    let of_quorate: [(u32, &[u8]); 2] = [(PASS, &[7; 16]), (LACKS_PASS, &[0, 0, 0, 3])];
+    assert_eq!(of_quorate.map(|it| offered((10, Some(it)))), [50, 50]);
 }
 
 /// Kafka 3.9 has no pre-vote.
