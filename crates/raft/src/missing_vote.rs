@@ -75,7 +75,7 @@ impl Raft {
                 // The upgrade may be in the rest of the log.
                 return None;
             }
-            let voters = self.static_lists.newest().unwrap_or(&self.static_lists.described);
+            let voters = self.static_lists.newest_or_described()?;
             return voters
                 .contains(&id)
                 .then(|| MissingVote::NotConfigured { voters: voters.clone() });

@@ -33,6 +33,8 @@ pub(crate) struct StaticLists {
     pub described: Vec<NodeId>,
     /// The epoch of that leader, if it had committed a record, and so its list.
     pub described_in: Option<Epoch>,
+    /// Those voters have directory ids. An empty log shows kraft.version 0 all the same.
+    is_leader_dynamic: bool,
 }
 
 impl StaticLists {
@@ -76,6 +78,8 @@ impl StaticLists {
     pub fn note_described(&mut self, leader: &PartitionData) {
         self.described = leader.current_voters.iter().map(|it| NodeId(it.replica_id)).collect();
         self.described.sort_unstable();
+        self.is_leader_dynamic =
+            leader.current_voters.iter().any(|it| !it.replica_directory_id.is_zero());
         self.described_in = (leader.high_watermark > 0).then_some(leader.leader_epoch);
     }
 
@@ -104,6 +108,11 @@ impl StaticLists {
     /// The list of the newest known leader.
     pub fn newest(&self) -> Option<&Vec<NodeId>> {
         self.by_offset.last_key_value().map(|(_, ids)| ids)
+    }
+
+    /// The same, or else what the leader of a static quorum has described.
+    pub fn newest_or_described(&self) -> Option<&Vec<NodeId>> {
+        self.newest().or((!self.is_leader_dynamic).then_some(&self.described))
     }
 
     fn current(&self) -> Option<&Vec<NodeId>> {
@@ -313,4 +322,18 @@ impl Raft {
         self.static_lists.reported = open;
         cx.push(Action::Log { level, message });
     }
+}
+
+#[cfg(test)]
+#[test]
+fn voters_of_a_dynamic_quorum_are_no_static_list() {
+    use quorate_protocol::messages::describe_quorum_response::ReplicaState;
+    let has_list = |directory: u128| {
+        let replica_directory_id = quorate_base::Uuid::from_u128(directory);
+        let voter = ReplicaState { replica_id: 1, replica_directory_id, ..Default::default() };
+        let mut lists = StaticLists::default();
+        lists.note_described(&PartitionData { current_voters: vec![voter], ..Default::default() });
+        lists.newest_or_described().is_some()
+    };
+    assert_eq!([0, 7].map(has_list), [true, false]);
 }
