@@ -7,7 +7,7 @@
 //! It also contains the voters' directories, by which a node recognizes its quorum. It is stored outside
 //! `__cluster_metadata-0`, so the node still knows what it had if that directory is deleted.
 
-use crate::disk::{Disk, read_text, remove_if_there, replace_file, with_suffix};
+use crate::disk::{Disk, read_text, remove_if_there, replace_file, sync_parent, with_suffix};
 use crate::error::{At, StorageError};
 use crate::node_dir::METADATA_DIR;
 use crate::vote::{QUORUM_STATE, VOTE};
@@ -121,6 +121,11 @@ impl CommittedStore {
         }
         self.check_replaceable(&self.path.with_file_name(VOTE))?;
         self.check_replaceable(&self.path.with_file_name(METADATA_DIR).join(QUORUM_STATE))
+    }
+
+    /// Syncs the log directory. After [`CommittedStore::check_writable`], that needs the device: a stalled one still takes buffered writes.
+    pub fn check_syncs(&self) -> Result<(), StorageError> {
+        sync_parent(self.disk.as_ref(), &self.path)
     }
 
     /// Tries what [`replace_file`] needs, without a change. Another thread may be replacing the file.

@@ -12,6 +12,8 @@ use std::time::Duration;
 
 /// How often the directories are checked while nothing is saved.
 const IDLE_CHECK: Duration = Duration::from_secs(1);
+/// How often that check syncs. It does not save the mark again: somebody may have put a recovered directory in this place.
+const IDLE_SYNC: Duration = Duration::from_secs(5);
 
 enum Job {
     Save(CommittedMark),
@@ -35,6 +37,7 @@ impl MarkThread {
         telemetry: Arc<Telemetry>,
     ) -> std::io::Result<MarkThread> {
         let (mut newest, mut is_saved) = (store.load().ok().flatten(), true);
+        let mut synced_at = telemetry.clock.time();
         MarkThread::start_with(move |mark, reads| {
             // The old mark would let a leader truncate the records that this process has just saved.
             let is_old = reads && newest.as_ref().is_some_and(|it| store.is_older_than(it));
@@ -51,12 +54,17 @@ impl MarkThread {
             let saved = newest.clone().filter(|_| is_due).map_or(Ok(()), |mark| {
                 let began = telemetry.clock.time();
                 store.save(mark)?;
-                note_save(&telemetry, telemetry.clock.time().since(began));
+                synced_at = telemetry.clock.time();
+                note_save(&telemetry, synced_at.since(began));
                 Ok(())
             });
             is_saved = saved.is_ok();
-            let failure =
-                saved.and_then(|()| store.check_writable()).err().map(|it| it.to_string());
+            let mut checked = saved.and_then(|()| store.check_writable());
+            if telemetry.clock.time().since(synced_at) >= IDLE_SYNC {
+                let synced = store.check_syncs().inspect(|()| synced_at = telemetry.clock.time());
+                checked = synced.and(checked);
+            }
+            let failure = checked.err().map(|it| it.to_string());
             telemetry.saving_since.replace(None);
             let before = telemetry.unwritable.replace(failure.clone());
             if let Some(error) = failure.filter(|it| Some(it) != before.as_ref()) {
@@ -167,6 +175,23 @@ mod tests {
         std::fs::remove_file(store.path()).unwrap();
         drop(marks);
         assert_eq!(store.load().unwrap(), Some(mark));
+    }
+
+    #[test]
+    fn idle_node_keeps_syncing() {
+        use quorate_storage::{Disk, MemDisk};
+        let (disk, home) = (Arc::new(MemDisk::new()), std::path::Path::new("/data"));
+        disk.create_dir_all(home).unwrap();
+        let store = CommittedStore::new(disk.clone(), home);
+        store.save(OffsetAndEpoch { offset: 7, epoch: 1 }).unwrap();
+        let telemetry = Telemetry::new(crate::driver::clock::Clock::start());
+        let _marks = MarkThread::start(store, telemetry.clone()).unwrap();
+        disk.set_failing_syncs(true);
+        let began = std::time::Instant::now();
+        while !telemetry.unwritable.get().is_some_and(|it| it.contains("failing syncs")) {
+            assert!(began.elapsed() < Duration::from_secs(60), "nothing would notice a hung disk");
+            std::thread::sleep(Duration::from_millis(50));
+        }
     }
 
     #[test]
