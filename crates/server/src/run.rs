@@ -544,7 +544,7 @@ impl Server {
         drop((self.context, self.queue));
         let ended = self.core.join();
         // The broker has passed its checks with this log. During a controlled shutdown it would follow the other quorum, and lead empty.
-        let has_given_way = telemetry.has_given_way.load(std::sync::atomic::Ordering::Relaxed);
+        let has_given_way = ended.as_ref().is_ok_and(|it| it.has_given_way);
         broker.filter(|_| has_given_way).inspect(|it| runtimes.signals.block_on(it.kill()));
         let (synced, written) = runtimes.end(LAST_ANSWERS, || {
             self.audit.close();

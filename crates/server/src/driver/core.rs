@@ -25,7 +25,6 @@ use quorate_node::{Action, Event, LogLevel, Node, NodeConfig, Recovered, Request
 use quorate_protocol::AnyResponse;
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 use tokio::sync::{oneshot, watch};
 
@@ -94,6 +93,14 @@ pub struct PublishedImage {
 pub struct NodeExit {
     /// The exit code of the process.
     pub exit_code: i32,
+    /// Whether the node has stopped because the others follow another log.
+    pub has_given_way: bool,
+}
+
+impl NodeExit {
+    fn with(exit_code: i32) -> NodeExit {
+        NodeExit { exit_code, has_given_way: false }
+    }
 }
 
 /// Runs a node until it is shut down or must stop.
@@ -157,7 +164,7 @@ impl Core {
             if let Some(ShutdownState { by: Some(by), exit_code }) = self.ending
                 && Instant::now() >= by
             {
-                return NodeExit { exit_code };
+                return NodeExit::with(exit_code);
             }
             let due = self.node.next_timeout().is_some_and(|(at, _)| at <= self.tools.clock.time());
             let input = if !due {
@@ -325,9 +332,9 @@ impl Core {
                             tracing::error!(
                                 "stopping: cannot save the epoch and vote to disk: {error}"
                             );
-                            return Some(NodeExit { exit_code: error.exit_code() });
+                            return Some(NodeExit::with(error.exit_code()));
                         }
-                        Err(VotesGone) => return Some(NodeExit { exit_code: exit::FAILED }),
+                        Err(VotesGone) => return Some(NodeExit::with(exit::FAILED)),
                     }
                 }
                 Action::SaveCommitted(mark) => self.tools.disk.save_committed(mark),
@@ -345,7 +352,7 @@ impl Core {
                     let waiting = DiskWait::begin(&mut self.meter, &self.node, &self.tools);
                     if self.tools.disk.truncate(to, VIEW_INTERVAL, waiting).is_err() {
                         tracing::error!(%to, "stopping: cannot truncate the metadata log");
-                        return Some(NodeExit { exit_code: exit::FAILED });
+                        return Some(NodeExit::with(exit::FAILED));
                     }
                 }
                 Action::Send { rpc, to, request, timeout } => {
@@ -391,14 +398,16 @@ impl Core {
                 Action::Resume { token } => self.writings.resumed(token),
                 Action::Log { level, message } => log(&self.tools.telemetry, level, &message),
                 Action::Fatal { message, has_other_quorum } => {
-                    self.tools.telemetry.has_given_way.store(has_other_quorum, Relaxed);
                     self.meter.failed();
                     tracing::error!("stopping: {message}");
-                    return Some(NodeExit { exit_code: exit::REFUSED });
+                    return Some(NodeExit {
+                        exit_code: exit::REFUSED,
+                        has_given_way: has_other_quorum,
+                    });
                 }
                 Action::ShutdownComplete => {
                     let exit_code = self.ending.map_or(exit::DONE, |ending| ending.exit_code);
-                    return Some(NodeExit { exit_code });
+                    return Some(NodeExit::with(exit_code));
                 }
             }
         }

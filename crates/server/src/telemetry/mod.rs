@@ -122,8 +122,6 @@ pub struct Telemetry {
     /// Whether that broker has run for longer than a session lasts. Until then, the registration of a process that has crashed may
     /// look like its own.
     pub is_broker_settled: AtomicBool,
-    /// Whether this controller has stopped because the others follow another log.
-    pub has_given_way: AtomicBool,
     /// The driver of a migration from ZooKeeper; `None` on a node without its setting.
     pub zk_migration: Latest<Option<quorate_zk_migration::Status>>,
     stopping: AtomicBool,
@@ -159,7 +157,6 @@ impl Telemetry {
             unreachable_brokers: Counter::default(),
             supervised_broker: OnceLock::new(),
             is_broker_settled: AtomicBool::new(false),
-            has_given_way: AtomicBool::new(false),
             zk_migration: Latest::default(),
             stopping: AtomicBool::new(false),
             holds_last_copy: AtomicBool::new(false),
