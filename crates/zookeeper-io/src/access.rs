@@ -6,6 +6,7 @@ use quorate_config::table::row;
 use quorate_config::{Properties, Secret};
 use quorate_security::files;
 use quorate_security::outgoing::ClientSecurity;
+use quorate_zookeeper::Identity;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -27,7 +28,28 @@ pub struct Access {
 impl Access {
     /// Whether `zookeeper.set.acl` is set without a password or TLS. No znode can be created then.
     pub fn lacks_owner_for_znodes(&self) -> bool {
-        self.protects_znodes && self.login.is_none() && self.security.tls.is_none()
+        self.protects_znodes && !self.has_identity()
+    }
+
+    pub(crate) fn has_identity(&self) -> bool {
+        self.login.is_some() || self.security.tls.is_some()
+    }
+
+    /// Whether nobody has rights at a znode with these owners that this client's own protection would take away.
+    pub(crate) fn is_only_owner(&self, owners: &[&Identity]) -> bool {
+        let is_user = |it: &&Identity| {
+            it.scheme == "sasl" && self.login.as_ref().is_some_and(|(user, _)| *user == it.name)
+        };
+        let is_certificate = |it: &&Identity| it.scheme == "x509";
+        match owners {
+            [only] if is_certificate(only) => {
+                self.security.tls.as_ref().and_then(|it| it.subject()).as_ref() == Some(&only.name)
+            }
+            _ => {
+                owners.iter().any(is_user)
+                    && owners.iter().all(|it| is_user(it) || is_certificate(it))
+            }
+        }
     }
 
     /// When the certificate for ZooKeeper or its authority expires, in seconds since 1970; `None` without one.
@@ -179,5 +201,27 @@ mod tests {
         assert_eq!(user(None, missing), Ok(None));
         assert!(user(Some(file), missing).unwrap_err().contains("missing"));
         assert!(user(None, kerberos).unwrap_err().contains("Krb5LoginModule is not supported"));
+    }
+
+    #[test]
+    fn only_owner_of_the_cluster_protects_new_znodes() {
+        let access =
+            Access { login: Some(("kafka".to_owned(), Secret::new("pw"))), ..Access::default() };
+        let protects = |acl: &str| {
+            let named = acl.split(',').filter_map(|it| it.split_once(':'));
+            let owners = Vec::from_iter(
+                named.map(|(scheme, name)| Identity { scheme: scheme.into(), name: name.into() }),
+            );
+            access.is_only_owner(&Vec::from_iter(&owners))
+        };
+        assert_eq!(["sasl:kafka", "sasl:kafka,x509:CN=b1"].map(protects), [true; 2]);
+        let others = [
+            "",
+            "world:anyone",
+            "sasl:kafka,world:anyone",
+            "sasl:kafka,sasl:brokers",
+            "x509:CN=b1",
+        ];
+        assert_eq!(others.map(protects), [false; 5]);
     }
 }

@@ -4,7 +4,7 @@ use crate::connection::{Connection, Response};
 use crate::wire::{self, op};
 use crate::{Access, Error, Rejection};
 use quorate_client::first_response;
-use quorate_zookeeper::{Found, Grant, Identity, Read, Write, Znode, Znodes};
+use quorate_zookeeper::{Found, Grant, Identity, Read, Write, Znode, Znodes, path};
 use std::time::Duration;
 
 /// Requests that ZooKeeper gets before the first response is awaited.
@@ -24,15 +24,29 @@ impl Session {
     /// session, and to each response.
     pub fn open(connect: &str, access: &Access, timeout: Duration) -> Result<Session, Error> {
         let (servers, chroot) = servers_and_chroot(connect);
-        let (protects_znodes, access) = (access.protects_znodes, access.clone());
-        let open = move |server: &str| Connection::open(server, &access, timeout);
+        let (protects_znodes, copy) = (access.protects_znodes, access.clone());
+        let open = move |server: &str| Connection::open(server, &copy, timeout);
         let errors: Vec<Error> = match first_response(&servers, open) {
-            Ok(connection) => return Ok(Session { connection, chroot, protects_znodes }),
+            Ok(connection) => {
+                return Session { connection, chroot, protects_znodes }
+                    .protect_like_cluster(access);
+            }
             Err(errors) => errors.into_iter().map(|(_, error)| error).collect(),
         };
         let why = errors.iter().map(Error::to_string).collect::<Vec<_>>().join("; ");
         let is_denied = errors.iter().all(|it| matches!(it, Error::Access(_)));
         Err(if is_denied { Error::Access(why) } else { Error::Connection(why) })
+    }
+
+    /// One controller may lack `zookeeper.set.acl`. Its new znodes with credentials would be open to everybody.
+    fn protect_like_cluster(mut self, access: &Access) -> Result<Session, Error> {
+        if !self.protects_znodes
+            && access.has_identity()
+            && let Found::Present(acl) = self.acl(path::CONTROLLER_EPOCH)?
+        {
+            self.protects_znodes = access.is_only_owner(&Grant::owners(&acl));
+        }
+        Ok(self)
     }
 
     /// The server ends the session if it gets no request for this time.

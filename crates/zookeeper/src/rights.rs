@@ -3,6 +3,7 @@
 use crate::znodes::path;
 use std::collections::BTreeMap;
 use std::fmt;
+use std::net::Ipv4Addr;
 
 /// A client's identity in ZooKeeper, for example `sasl:kafka`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -15,6 +16,20 @@ pub struct Identity {
 impl fmt::Display for Identity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:{}", self.scheme, self.name)
+    }
+}
+
+impl Identity {
+    /// Whether an ACL for this identity applies to that client. An address may have the length of a subnet.
+    fn includes(&self, client: &Identity) -> bool {
+        let bits = |it: &str| it.parse().ok().map(Ipv4Addr::to_bits);
+        let is_in_subnet = || {
+            let (net, length) = self.name.split_once('/')?;
+            let differing = bits(net)? ^ bits(&client.name)?;
+            Some(differing.leading_zeros() >= length.parse().ok()?)
+        };
+        self == client
+            || (self.scheme == "ip" && client.scheme == "ip" && is_in_subnet() == Some(true))
     }
 }
 
@@ -33,6 +48,12 @@ impl Grant {
     pub const ALL: i32 = 31;
     /// The rights to write a znode, and to create and delete its children.
     const CHANGE: i32 = 2 | 4 | 8;
+
+    /// The identities that may change a znode with this ACL.
+    pub fn owners(acl: &[Grant]) -> Vec<&Identity> {
+        let owning = acl.iter().filter(|it| it.rights & Grant::CHANGE == Grant::CHANGE);
+        owning.map(|it| &it.to).collect()
+    }
 }
 
 /// The ACLs of a cluster, and the client that has read them.
@@ -42,6 +63,8 @@ pub struct Rights {
     pub acls: BTreeMap<String, Vec<Grant>>,
     /// The client's identities; `None` if ZooKeeper does not report them.
     pub identities: Option<Vec<Identity>>,
+    /// The logins of a broker that protects its znodes, from the ACL of its registration. Older znodes may still be open.
+    pub brokers_logins: Vec<Identity>,
 }
 
 impl Rights {
@@ -56,16 +79,67 @@ impl Rights {
             return None;
         }
         self.acls.iter().find_map(|(path, acl)| {
-            let applying = acl.iter().filter(|it| it.to.scheme == "world" || own.contains(&it.to));
+            let applying = acl
+                .iter()
+                .filter(|it| it.to.scheme == "world" || own.iter().any(|own| it.to.includes(own)));
             let rights = applying.fold(0, |rights, it| rights | it.rights);
-            let owners = acl.iter().filter(|it| it.rights & Grant::CHANGE == Grant::CHANGE);
-            (rights & Grant::CHANGE != Grant::CHANGE)
-                .then(|| (path.as_str(), owners.map(|it| &it.to).collect()))
+            (rights & Grant::CHANGE != Grant::CHANGE).then(|| (path.as_str(), Grant::owners(acl)))
         })
+    }
+
+    /// The brokers' login, if the client has only other ones. The brokers could not use the znodes that such a client protects.
+    pub fn other_login_of_brokers(&self) -> Option<&Identity> {
+        let own = self.logins();
+        // A super user may be an administrator who only runs a command.
+        let fits = |it: &&Identity| it.scheme == "super" || self.brokers_logins.contains(it);
+        let differs = !own.is_empty() && !own.iter().any(fits);
+        self.brokers_logins.first().filter(|_| differs)
     }
 
     /// The client's identities from a password or a certificate.
     pub fn logins(&self) -> Vec<&Identity> {
         self.identities.iter().flatten().filter(|it| it.scheme != "ip").collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn identity(text: &str) -> Identity {
+        let (scheme, name) = text.split_once(':').unwrap();
+        Identity { scheme: scheme.to_owned(), name: name.to_owned() }
+    }
+
+    #[test]
+    fn acl_for_a_subnet_applies_to_its_addresses() {
+        let may_change = |owner: &str| {
+            let acl = vec![Grant { rights: Grant::ALL, to: identity(owner) }];
+            let identities = Some(vec![identity("ip:10.1.2.3")]);
+            let rights =
+                Rights { acls: [("/".into(), acl)].into(), identities, ..Rights::default() };
+            rights.first_forbidden().is_none()
+        };
+        assert_eq!(
+            ["ip:10.1.2.3", "ip:10.0.0.0/8", "ip:0.0.0.0/0", "ip:10.1.2.3/32"].map(may_change),
+            [true; 4]
+        );
+        assert_eq!(
+            ["ip:10.0.0.0/16", "ip:10.1.2.3/33", "ip:x/8", "sasl:10.0.0.0/8"].map(may_change),
+            [false; 4]
+        );
+    }
+
+    #[test]
+    fn brokers_login_is_compared_although_old_znodes_are_open() {
+        let differs = |own: &str| {
+            let (identities, brokers_logins) =
+                (Some(vec![identity(own)]), vec![identity("sasl:kafka")]);
+            Rights { identities, brokers_logins, ..Rights::default() }
+                .other_login_of_brokers()
+                .is_some()
+        };
+        assert!(!differs("super:admin"));
+        assert_eq!(["sasl:other", "sasl:kafka", "ip:10.1.2.3"].map(differs), [true, false, false]);
     }
 }

@@ -36,6 +36,11 @@ pub fn try_settings(config: &ZkMigrationConfig, observed: &ObservedQuorum) -> Re
     if let Some((path, _)) = rights.first_forbidden().filter(|_| rights.identities.is_some()) {
         return Err(format!("its login may not change {path} in ZooKeeper. {LOGIN}"));
     }
+    if let Some(login) = rights.other_login_of_brokers() {
+        return Err(format!(
+            "the brokers log in to ZooKeeper as {login}, but it does not. {LOGIN}"
+        ));
+    }
     let faults = control_faults(&config.properties, &state.brokers, options());
     // If one broker accepts it, the others are to blame.
     let fails_everywhere = faults.len() == state.brokers.len();

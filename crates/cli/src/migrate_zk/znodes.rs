@@ -4,7 +4,7 @@ use crate::args::Parsed;
 use crate::failure::Failure;
 use quorate_config::Properties;
 use quorate_storage::read_properties;
-use quorate_zookeeper::{ClusterState, Found, Read, Rights, Znodes, path};
+use quorate_zookeeper::{ClusterState, Found, Grant, Read, Rights, Znodes, path};
 use quorate_zookeeper_io::{Access, Error, Session};
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -127,8 +127,15 @@ fn rights(mut session: Session) -> Result<Rights, Error> {
         };
         rights.acls.insert(path.to_owned(), acl);
     }
+    if let Found::Present(ids) = session.children(path::BROKER_IDS)?
+        && let Some(id) = ids.first()
+        && let Found::Present(acl) = session.acl(&format!("{}/{id}", path::BROKER_IDS))?
+    {
+        let owners = Grant::owners(&acl).into_iter().filter(|it| it.scheme != "world");
+        rights.brokers_logins = owners.cloned().collect();
+    }
     // An old server logs a warning for this request, so it is sent only when needed.
-    if rights.first_forbidden().is_some() {
+    if rights.first_forbidden().is_some() || !rights.brokers_logins.is_empty() {
         rights.identities = session.into_identities();
     }
     Ok(rights)

@@ -45,6 +45,13 @@ pub(super) fn login_at_zookeeper(it: &Observation<'_>, findings: &mut Findings) 
              name them with --zk-jaas-file and --controllers"
         );
         findings.add(severity, "ZooKeeper", text);
+    } else if let Some(login) = it.rights.other_login_of_brokers() {
+        let text = format!(
+            "the brokers log in as {login}, and this command does not. They could not use the znodes that controllers with this \
+             login protect, and would not start after a rollback. Give the controllers the brokers' JAAS section Client and \
+             zookeeper.ssl settings"
+        );
+        findings.add(Refusal, "ZooKeeper", text);
     }
     let Some(file) = it.controller_file else { return };
     let is_set = file.get(SET_ACL).is_some_and(|it| it.value.eq_ignore_ascii_case("true"));
