@@ -21,9 +21,6 @@ use std::collections::BTreeMap;
 pub const ITERATIONS: u16 = 4096;
 /// A controller refuses a request that would write more than 10,000 records.
 const ACLS_PER_REQUEST: usize = 1000;
-/// Kafka's numbers for the permission of an ACL.
-const DENY: i8 = 2;
-const ALLOW: i8 = 3;
 
 /// Executes a request for the user with this name in Kafka.
 pub fn send(
@@ -35,22 +32,28 @@ pub fn send(
     match request {
         UserRequest::SetPassword => set_password(admin, user, Some(password)),
         UserRequest::DeletePassword => set_password(admin, user, None),
-        UserRequest::AddAcls(acls) => in_parts(acls, DENY, |it| add_acls(admin, user, it)),
-        UserRequest::RemoveAcls(acls) => in_parts(acls, ALLOW, |it| remove_acls(admin, user, it)),
+        UserRequest::AddAcls(acls) => in_parts(acls, is_denial, |it| add_acls(admin, user, it)),
+        UserRequest::RemoveAcls(acls) => {
+            in_parts(acls, |it| !is_denial(it), |it| remove_acls(admin, user, it))
+        }
         UserRequest::SetQuotas(quotas) => set_quotas(admin, user, &quotas),
         UserRequest::WriteSecret => Err(ClientError::Unexpected("Kafka has no Secrets".to_owned())),
     }
 }
 
-/// Sends the ACLs with the permission `first` before the others. So the user may never do more between two requests than before or
-/// after all of them.
+fn is_denial(acl: &Acl) -> bool {
+    acl.permission == Acl::DENY
+}
+
+/// Sends the others only after Kafka has accepted all ACLs that come first. It executes the valid part of a request. So the user may
+/// never do more between two requests than before or after all of them.
 fn in_parts(
-    mut acls: Vec<Acl>,
-    first: i8,
+    acls: Vec<Acl>,
+    is_first: fn(&Acl) -> bool,
     send: impl FnMut(&[Acl]) -> Result<(), ClientError>,
 ) -> Result<(), ClientError> {
-    acls.sort_by_key(|it| it.permission != first);
-    acls.chunks(ACLS_PER_REQUEST).try_for_each(send)
+    let (first, others): (Vec<Acl>, Vec<Acl>) = acls.into_iter().partition(is_first);
+    first.chunks(ACLS_PER_REQUEST).chain(others.chunks(ACLS_PER_REQUEST)).try_for_each(send)
 }
 
 fn set_password(admin: &mut Admin, user: &str, password: Option<&str>) -> Result<(), ClientError> {
@@ -144,6 +147,8 @@ fn set_quotas(
 #[cfg(test)]
 #[test]
 fn many_acls_are_sent_in_parts_with_the_denials_first() {
+    const ALLOW: i8 = 3;
+    const DENY: i8 = Acl::DENY;
     let acl = |number: usize| Acl {
         permission: [ALLOW, DENY][number % 2],
         resource_type: 2,
@@ -158,6 +163,19 @@ fn many_acls_are_sent_in_parts_with_the_denials_first() {
         sent.extend(part.iter().map(|it| it.permission));
         Ok(())
     };
-    in_parts((0..12_000).map(acl).collect(), DENY, send).unwrap();
+    in_parts((0..12_000).map(acl).collect(), is_denial, send).unwrap();
     assert_eq!(sent, [[DENY; 6000], [ALLOW; 6000]].concat());
+}
+
+#[cfg(test)]
+#[test]
+fn nothing_is_allowed_after_a_refused_denial() {
+    let acls = [3, Acl::DENY].map(|permission| Acl { permission, ..Acl::default() });
+    let mut sent = Vec::new();
+    let refuse = |part: &[Acl]| {
+        sent.extend(part.iter().map(is_denial));
+        Err(ClientError::Unexpected("refused".to_owned()))
+    };
+    assert!(in_parts(acls.into(), is_denial, refuse).is_err());
+    assert_eq!(sent, [true]);
 }

@@ -57,7 +57,8 @@ pub async fn next_change(
 ) -> Result<Option<SecretChange>, String> {
     let (name, spec) = (user.name_any(), &user.data["spec"]);
     let old = secrets.get(&name).filter(|it| belongs_to(it, Kind::KafkaUser));
-    let content = match authentication(spec) {
+    let is_deleted = user.metadata.deletion_timestamp.is_some();
+    let content = match if is_deleted { Authentication::None } else { authentication(spec) } {
         Authentication::Scram => {
             let source = &spec["authentication"]["password"]["valueFrom"]["secretKeyRef"];
             let given = given_password(place, source, &name).await?;
@@ -69,6 +70,8 @@ pub async fn next_change(
             with_certificate(name, old, &authority, Timestamp::now().as_second().unsigned_abs())?
         }
         Authentication::None | Authentication::ExternalTls => {
+            // The finalizer of another program must not keep the user.
+            let old = old.filter(|it| it.metadata.deletion_timestamp.is_none());
             return Ok(old.and_then(|it| it.uid()).map(SecretChange::Delete));
         }
     };
@@ -98,6 +101,8 @@ fn password_in(
     let is_forbidden = |it: &Secret| {
         belongs_to(it, Kind::Kafka)
             || (belongs_to(it, Kind::KafkaUser) && (name != user || key == LOGIN))
+            // That of a listener is often in a Secret without a special type.
+            || file(it, key).is_some_and(|it| it.contains("PRIVATE KEY-----"))
             || it.type_.as_deref().is_some_and(|it| !PASSWORD_TYPES.contains(&it))
     };
     if secret.is_some_and(is_forbidden) {
@@ -181,6 +186,13 @@ mod tests {
         assert!(!is_given("bob", "KafkaUser", "Opaque"));
         assert!(!is_given("token", "", "kubernetes.io/service-account-token"));
         assert!(!is_given("listener", "", "kubernetes.io/tls"));
+    }
+
+    #[test]
+    fn private_key_is_no_password() {
+        let key = rcgen::KeyPair::generate().unwrap().serialize_pem();
+        let secret = Content::new("listener".to_owned()).with("it", key).into_secret(None);
+        assert!(password_in(Some(&secret), ["listener", "it"], "alice").is_err());
     }
 
     #[test]

@@ -92,8 +92,12 @@ pub async fn reconcile(
             plan_user(&user, existing.as_ref().map_err(|it| *it), has_authorizer(&pass.kafka));
         let mut sent = Vec::new();
         if let Step::Send(requests) = &step {
-            for request in requests {
-                let result = match change.take_if(|_| *request == UserRequest::WriteSecret) {
+            let mut lacks_acls = false;
+            for mut request in requests.iter().cloned() {
+                if lacks_acls {
+                    request = request.without_lifted_denials();
+                }
+                let result = match change.take_if(|_| request == UserRequest::WriteSecret) {
                     Some(change) => SecretChange::apply(change, place, &object, &secrets).await,
                     None => {
                         let (name, password, copy) =
@@ -101,6 +105,7 @@ pub async fn reconcile(
                         pass.send(move |admin| send(admin, &name, &password, copy)).await
                     }
                 };
+                lacks_acls |= result.is_err() && matches!(request, UserRequest::AddAcls(_));
                 sent.push(
                     result.inspect(|()| {
                         info!(cluster = place.cluster, "KafkaUser {own}: {request:?}")

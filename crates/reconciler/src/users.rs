@@ -90,6 +90,20 @@ pub enum UserRequest {
     SetQuotas(BTreeMap<String, Option<f64>>),
 }
 
+impl Acl {
+    /// Kafka's number for the permission that denies.
+    pub const DENY: i8 = 2;
+}
+
+impl UserRequest {
+    /// What is left of this request after ACLs could not be added. An old denial stays, because it may have lost its successor.
+    pub fn without_lifted_denials(self) -> UserRequest {
+        let UserRequest::RemoveAcls(mut acls) = self else { return self };
+        acls.retain(|it| it.permission != Acl::DENY);
+        UserRequest::RemoveAcls(acls)
+    }
+}
+
 impl KafkaUser {
     /// The user's name in Kafka.
     pub fn username(&self) -> String {
@@ -113,7 +127,10 @@ pub fn plan_user(
     };
     if entity.is_deleted || entity.claim.as_ref() != Some(&name) {
         // The old name loses all its rights before the operator forgets it.
-        let requests = differences(&KafkaUser::default(), existing, has_authorizer);
+        let mut requests = differences(&KafkaUser::default(), existing, has_authorizer);
+        // A restored Secret may have no owner. The next user with this name would get its password.
+        let has_secret = entity.is_deleted && user.secret == SecretState::Outdated;
+        requests.extend(has_secret.then_some(UserRequest::WriteSecret));
         return match entity.claim {
             Some(_) if !requests.is_empty() => Step::Send(requests),
             Some(_) if !existing.acls.is_empty() => entity.report(
@@ -218,6 +235,22 @@ mod tests {
         user.entity.is_deleted = true;
         assert_eq!(plan_user(&user, Ok(&has), true), removal);
         assert_eq!(plan_user(&user, Ok(&ExistingUser::default()), true), Step::Release);
+    }
+
+    #[test]
+    fn secret_goes_with_its_user() {
+        let (mut user, nothing) = (alice().0, ExistingUser::default());
+        (user.entity.is_deleted, user.secret) = (true, SecretState::Outdated);
+        assert_eq!(plan_user(&user, Ok(&nothing), true), Step::Send(vec![WriteSecret]));
+        user.entity.is_deleted_before_cluster = true;
+        assert_eq!(plan_user(&user, Ok(&nothing), true), Step::Release);
+    }
+
+    #[test]
+    fn denial_stays_if_its_successor_is_refused() {
+        let (denial, grant) = (Acl { permission: Acl::DENY, ..acl(3) }, acl(4));
+        let left = RemoveAcls(vec![grant.clone(), denial]).without_lifted_denials();
+        assert_eq!(left, RemoveAcls(vec![grant]));
     }
 
     #[test]
