@@ -139,6 +139,38 @@ pub fn splits_nodes(
     old: &BTreeMap<String, String>,
     new: &BTreeMap<String, String>,
 ) -> Option<String> {
+    lacks_common_suite(old, new).or_else(|| fences_during_roll(old, new))
+}
+
+/// The heartbeat interval and the session timeout, in milliseconds. `None`: one comes from a provider, or is no number.
+fn heartbeats(settings: &BTreeMap<String, String>) -> Option<(i64, i64)> {
+    let millis = |name: &str| {
+        let value = settings.get(name).map(String::as_str).or(table::row(name).default);
+        value?.trim().parse().ok()
+    };
+    millis("broker.heartbeat.interval.ms").zip(millis("broker.session.timeout.ms"))
+}
+
+/// During a roll, a broker and the active controller may have different files. No order of restarts helps nodes with both roles.
+fn fences_during_roll(
+    old: &BTreeMap<String, String>,
+    new: &BTreeMap<String, String>,
+) -> Option<String> {
+    let (old_interval, old_timeout) = heartbeats(old).filter(|(interval, it)| interval < it)?;
+    let (new_interval, new_timeout) = heartbeats(new)?;
+    let (interval, timeout) = (old_interval.max(new_interval), old_timeout.min(new_timeout));
+    (interval >= timeout).then(|| {
+        format!(
+            "A broker with broker.heartbeat.interval.ms={interval} would meet a controller with broker.session.timeout.ms={timeout}, \
+             and be fenced. Raise the timeout or lower the interval first, and change the other one after all nodes have restarted"
+        )
+    })
+}
+
+fn lacks_common_suite(
+    old: &BTreeMap<String, String>,
+    new: &BTreeMap<String, String>,
+) -> Option<String> {
     let [old, new] = [old, new].map(usable_cipher_suites);
     let why = "ssl.enabled.protocols and ssl.cipher.suites have nothing in common with their last values, so a restarted node could not \
                reach the others. Add the new values first, and remove the old ones after all nodes have restarted";
@@ -236,11 +268,11 @@ mod tests {
         }
     }
 
-    #[test]
-    fn protocol_is_replaced_in_two_steps() {
+    /// Whether each of these edits of `spec.kafka.config` is accepted, one after the other.
+    fn accepted<const N: usize>(edits: [Value; N]) -> [bool; N] {
         let mut queue = quorate_reconciler::Queue::default();
-        let is_accepted = |list: &str| {
-            let object = json!({ "metadata": {}, "spec": { "kafka": { "config": { "ssl.enabled.protocols": list } } } });
+        edits.map(|config| {
+            let object = json!({ "metadata": {}, "spec": { "kafka": { "config": config } } });
             let spec = crate::specs::kafka_spec(
                 &mut serde_json::from_value(object).unwrap(),
                 &queue,
@@ -248,9 +280,24 @@ mod tests {
             );
             queue.valid_config = spec.valid_config;
             spec.invalid_config.is_none()
-        };
+        })
+    }
+
+    #[test]
+    fn protocol_is_replaced_in_two_steps() {
         let edits = ["TLSv1.2", "TLSv1.3", "TLSv1.3", "TLSv1.2,TLSv1.3", "TLSv1.3"];
-        assert_eq!(edits.map(is_accepted), [true, false, false, true, true]);
+        let edits = edits.map(|it| json!({ "ssl.enabled.protocols": it }));
+        assert_eq!(accepted(edits), [true, false, false, true, true]);
+    }
+
+    #[test]
+    fn heartbeats_and_sessions_change_in_two_steps() {
+        let with = |interval: u32, timeout: u32| json!({ "broker.heartbeat.interval.ms": interval, "broker.session.timeout.ms": timeout });
+        let (usual, between, slow) = (|| json!({}), || with(2000, 60_000), || with(15_000, 60_000));
+        assert_eq!(accepted([usual(), slow(), between(), slow()]), [true, false, true, true]);
+        assert_eq!(accepted([slow(), usual(), between(), usual()]), [true, false, true, true]);
+        assert_eq!(accepted([usual(), with(4000, 18_000)]), [true, true]);
+        assert_eq!(accepted([with(15_000, 9000), usual()]), [true, true], "that is a repair");
     }
 
     fn one(name: &str, value: &str) -> BTreeMap<String, String> {
