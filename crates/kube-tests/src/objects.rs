@@ -237,12 +237,17 @@ impl Objects {
     }
 
     /// Creates or changes an object with server-side apply.
-    pub fn apply(&self, kind: Kind, mut object: Value) -> TestResult<()> {
+    pub fn apply(&self, kind: Kind, object: Value) -> TestResult<()> {
+        self.apply_as("test", kind, object)
+    }
+
+    /// The same as another manager of fields.
+    pub fn apply_as(&self, manager: &str, kind: Kind, mut object: Value) -> TestResult<()> {
         let resource = kind.resource();
         object["apiVersion"] = json!(resource.api_version);
         object["kind"] = json!(resource.kind);
         let name = object["metadata"]["name"].as_str().unwrap_or_default().to_owned();
-        let parameters = PatchParams::apply("test").force();
+        let parameters = PatchParams::apply(manager).force();
         self.run(self.api(kind).patch(&name, &parameters, &Patch::Apply(object))).map(drop)
     }
 

@@ -38,6 +38,16 @@ fn versions(objects: &Objects, kinds: &[Kind]) -> TestResult<BTreeMap<String, Va
     Ok(all)
 }
 
+/// The whole claims, except for the annotation that the operator adds when their node works.
+fn claims_without_roles(objects: &Objects) -> TestResult<Vec<Value>> {
+    let mut claims = objects.list(Kind::PersistentVolumeClaim)?;
+    for metadata in claims.iter_mut().map(|it| &mut it["metadata"]) {
+        metadata["annotations"]["quorate.io/roles"] = Value::Null;
+        (metadata["resourceVersion"], metadata["managedFields"]) = (Value::Null, Value::Null);
+    }
+    Ok(claims)
+}
+
 /// Adds the files below a folder that name a node's identity, or have the topic's records.
 fn read_files(folder: &Path, files: &mut BTreeMap<PathBuf, Vec<u8>>) {
     for path in std::fs::read_dir(folder).into_iter().flatten().flatten().map(|it| it.path()) {
@@ -264,11 +274,11 @@ fn cluster_of_strimzi_is_adopted_and_handed_back() -> TestResult<()> {
         ensure!(files.values().filter(|it| !it.is_empty()).count() == 9, "{:?}", files.keys());
         Ok(files)
     })?;
-    let claims = versions(&objects, &[Kind::PersistentVolumeClaim])?;
+    let claims = claims_without_roles(&objects)?;
 
     let report = nothing_changes_before_the_pause(&mut test)?;
     adopt(&mut test, &strimzi, &clients)?;
-    ensure!(versions(&objects, &[Kind::PersistentVolumeClaim])? == claims, "a claim has changed");
+    ensure!(claims_without_roles(&objects)? == claims, "a claim has changed");
     test.hide_voters("controllers", "[2,3,4]")?;
     // No client waits as long as that outage may last.
     clients.end_traffic(traffic)?;

@@ -70,3 +70,57 @@ fn standby_takes_over_and_survives_a_lost_lease() -> TestResult<()> {
     work.succeeded();
     Ok(())
 }
+
+/// Strimzi has written the Service before an adoption, and writes it again after a hand-back.
+#[test]
+fn service_loses_what_only_strimzi_has_written() -> TestResult<()> {
+    const NAME: &str = "my-kafka-out-bootstrap";
+    let mut work = WorkDir::new("fields")?;
+    let server = KubeApi::start(work.path())?;
+    let objects = Objects::new(&server)?;
+    let as_strimzi = |port: u16| {
+        let labels = json!({ "strimzi.io/cluster": "my", "team": "a" });
+        let metadata =
+            json!({ "name": NAME, "labels": labels, "annotations": { "scheme": "public" } });
+        let ports = json!([{ "name": "tcp-out", "port": port, "targetPort": "tcp-out", "protocol": "TCP", "nodePort": 30_567 }]);
+        let spec = json!({ "type": "NodePort", "externalIPs": ["203.0.113.7"], "ports": ports });
+        let service = json!({ "metadata": metadata, "spec": spec });
+        objects.apply_as("strimzi-kafka-operator", Kind::Service, service)
+    };
+    let listen = |port: u16| {
+        let listeners = json!([{ "name": "out", "port": port, "type": "nodeport", "tls": false }]);
+        let spec = json!({ "kafka": { "listeners": listeners } });
+        objects.apply(Kind::Kafka, json!({ "metadata": { "name": "my" }, "spec": spec }))
+    };
+    as_strimzi(9095)?;
+    listen(9095)?;
+    for role in ["broker", "controller"] {
+        let metadata = json!({ "name": role, "labels": { "strimzi.io/cluster": "my" } });
+        let spec = json!({ "replicas": 1, "roles": [role], "storage": { "type": "ephemeral" } });
+        objects.apply(Kind::KafkaNodePool, json!({ "metadata": metadata, "spec": spec }))?;
+    }
+    let operator = start_operator(&server, "only")?;
+    let await_port = |port: u16| {
+        wait_for("the Service is as the listener says", DEADLINE, || {
+            let service = objects.get(Kind::Service, NAME)?;
+            let (metadata, spec) = (&service["metadata"], &service["spec"]);
+            let wanted = json!([{ "name": "tcp-out", "port": port, "targetPort": port, "protocol": "TCP", "nodePort": 30_567 }]);
+            let is_closed =
+                spec["externalIPs"].is_null() && metadata["annotations"]["scheme"].is_null();
+            ensure!(
+                spec["ports"] == wanted && is_closed && metadata["labels"]["team"] == "a",
+                "{service}\n{}",
+                operator.log_tail()
+            );
+            Ok(())
+        })
+    };
+    await_port(9095)?;
+    as_strimzi(9095)?;
+    await_port(9095)?;
+    listen(9096)?;
+    await_port(9096)?;
+    drop((operator, server));
+    work.succeeded();
+    Ok(())
+}

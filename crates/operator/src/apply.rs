@@ -9,7 +9,7 @@ use crate::objects::{
 use crate::observe::{Place, Snapshot};
 use crate::specs::is_template;
 use crate::voter_checks::Absence;
-use crate::{balancer, claims, exposure, kafka_requests, ownership, progress};
+use crate::{adopted_services, balancer, claims, exposure, kafka_requests, ownership, progress};
 use k8s_openapi::api::core::v1::{ConfigMap, Pod};
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{
@@ -314,6 +314,13 @@ pub async fn create(place: &Place, snapshot: &Snapshot, objects: Vec<Value>) -> 
         let existing = ownership::check(&api, &name, &place.cluster).await;
         let existing = existing.map_err(|why| format!("{kind} {name}: {why}"))?;
         set_owner(snapshot, &mut object);
+        let service = existing.as_ref().filter(|_| kind == "Service");
+        if let Some(patch) =
+            service.and_then(|it| adopted_services::take_over(&it.metadata, &place.cluster))
+        {
+            let taken = api.patch(&name, &PatchParams::default(), &Patch::Merge(patch)).await;
+            taken.map_err(|why| format!("{kind} {name}: {}", text(why)))?;
+        }
         // A pod cannot be changed. A claim that cannot grow must not prevent its pod.
         let created = match (kind.as_str(), existing) {
             ("Pod", Some(pod)) if !pod.labels().contains_key(CLUSTER) => {

@@ -1,8 +1,9 @@
 //! The volume claims of a cluster: what the planner knows of them, and their growth and deletion.
 
+use crate::absence::missing_object;
 use crate::apply::{only, text};
 use crate::manifests::{ClusterSpec, claim_name};
-use crate::objects::{CLUSTER_ID, METADATA_LOG, ROLES, annotation, is_set, node_of};
+use crate::objects::{CLUSTER_ID, METADATA_LOG, REMOVED, ROLES, annotation, is_set, node_of};
 use crate::observe::{Place, Snapshot};
 use crate::pods::is_ready;
 use crate::specs::{self, bytes};
@@ -127,8 +128,6 @@ async fn with_lost_claims(place: &Place, snapshot: &Snapshot) -> Result<BTreeSet
 pub async fn observe(place: &Place, snapshot: &mut Snapshot) -> Result<(), String> {
     let mut ending = with_lost_claims(place, snapshot).await?;
     let (spec, claims) = (snapshot.spec(place), &snapshot.claims);
-    let outdated =
-        spec.seen.nodes().filter(|id| !spec.claim_patches(*id, claims).is_empty()).collect();
     let live = claims.iter().filter(|(_, it)| !is_ending(it));
     let live =
         Vec::from_iter(live.filter_map(|(name, it)| Some((spec.volume_of_claim(name)?, it))));
@@ -139,9 +138,11 @@ pub async fn observe(place: &Place, snapshot: &mut Snapshot) -> Result<(), Strin
     let names = || claims.iter().filter(|(_, it)| !is_ending(it)).map(|(name, _)| name);
     let nodes = names().filter_map(|it| node_of(it)).collect();
     let of_pools = names().filter_map(|it| pool_of(spec.name, it)).collect();
+    let removed = claims.iter().filter(|(_, it)| is_set(*it, REMOVED));
+    let removed = removed.filter_map(|(name, _)| pool_of(spec.name, name)).collect();
     let seen = &mut snapshot.seen;
     (seen.claims, seen.pool_claims) = (nodes, of_pools);
-    (seen.small_claims, seen.ending_claims) = (outdated, ending);
+    (seen.removed_claims, seen.ending_claims) = (removed, ending);
     for (key, claim) in live {
         seen.claim_bytes.extend(requested_bytes(claim).map(|it| (key.clone(), it)));
         seen.unbound_claims
@@ -152,6 +153,12 @@ pub async fn observe(place: &Place, snapshot: &mut Snapshot) -> Result<(), Strin
     }
     snapshot.seen.unlabelled_claims = unlabelled(place, snapshot).await?;
     Ok(())
+}
+
+/// The nodes whose claims need a patch. That also depends on what Kafka says.
+pub fn outdated(place: &Place, snapshot: &Snapshot) -> BTreeSet<NodeId> {
+    let spec = snapshot.spec(place);
+    spec.seen.nodes().filter(|id| !spec.claim_patches(*id, &snapshot.claims).is_empty()).collect()
 }
 
 /// The claim with the name of this manifest.
@@ -236,6 +243,11 @@ impl ClusterSpec<'_> {
                 let metadata = json!({ "annotations": { ROLES: roles } });
                 patches.push((claim.name_any(), json!({ "metadata": metadata })));
             }
+            let is_removed = self.seen.has_left(id);
+            if is_removed != is_set(claim, REMOVED) {
+                let metadata = json!({ "annotations": { REMOVED: is_removed.then_some("true") } });
+                patches.push((claim.name_any(), json!({ "metadata": metadata })));
+            }
             let has = claim.spec.as_ref().and_then(|it| it.volume_attributes_class_name.as_deref());
             let class = wanted["spec"]["volumeAttributesClassName"].as_str();
             if class.is_some() && class != has {
@@ -260,7 +272,9 @@ pub async fn update(place: &Place, snapshot: &Snapshot, id: NodeId) -> Result<()
     let mut result = Ok(());
     for (name, patch) in snapshot.spec(place).claim_patches(id, &snapshot.claims) {
         let patched = api(place).patch(&name, &PatchParams::default(), &Patch::Merge(patch)).await;
-        result = result.and(patched.map(drop).map_err(|it| format!("{name}: {}", text(it))));
+        // The same plan may have deleted it.
+        let patched = patched.map(drop).or_else(|it| missing_object(&it).map(drop).ok_or(it));
+        result = result.and(patched.map_err(|it| format!("{name}: {}", text(it))));
     }
     result
 }
@@ -368,6 +382,28 @@ mod tests {
             })
         };
         assert_eq!([true, false].map(patches), [1, 0]);
+    }
+
+    #[test]
+    fn claim_is_marked_only_while_its_node_is_removed() {
+        use quorate_reconciler::{Removal, RemovalPhase};
+        let patched = |(phase, is_marked): (RemovalPhase, bool)| {
+            let change = |_: &mut Value, seen: &mut Observed| {
+                let (brokers, controllers) = ([NodeId(0)].into(), [].into());
+                seen.queue.removal = Some(Removal { brokers, controllers, phase });
+                seen.pods.clear();
+            };
+            with_cluster(change, |it| {
+                let claims = stored_claims(it, |it| {
+                    it["metadata"]["annotations"][REMOVED] = json!(is_marked.to_string());
+                });
+                let (_, patch) = it.claim_patches(NodeId(0), &claims).pop()?;
+                patch["metadata"]["annotations"].get(REMOVED).cloned()
+            })
+        };
+        let (stays, goes) = (RemovalPhase::Emptying, RemovalPhase::Deleting);
+        assert_eq!([(goes, false), (goes, true)].map(patched), [Some(json!("true")), None]);
+        assert_eq!([(stays, false), (stays, true)].map(patched), [None, Some(Value::Null)]);
     }
 
     #[test]

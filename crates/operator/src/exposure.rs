@@ -4,6 +4,7 @@
 //! address from a ConfigMap, which is empty when the pod is created, and which the operator fills when the pod has a node.
 
 use crate::apply::{create, find, only, text};
+use crate::certificate::{Certificate, Key};
 use crate::listeners::{Access, render};
 use crate::manifests::{ClusterSpec, Listener};
 use crate::objects::{BROKER_ROLE, CLUSTER, COMPONENT, POD_NAME, REVISION};
@@ -15,6 +16,7 @@ use k8s_openapi::api::core::v1::{ConfigMap, Node, Pod, Service};
 use kube::{Api, ResourceExt};
 use quorate_base::NodeId;
 use quorate_reconciler::Listeners;
+use rcgen::PublicKeyData;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use tracing::warn;
@@ -87,7 +89,7 @@ impl Exposure {
         let Some([secret, chain, key]) = listener.own_certificate() else { return Ok(None) };
         let missing = || {
             format!(
-                "the Secret {secret} has no certificate in {chain}, or no key in PKCS#8 format in {key}"
+                "the Secret {secret} has no certificate in {chain}, or not its key in PKCS#8 format in {key}"
             )
         };
         self.certificates.get(listener.name).map(|it| Some(it.as_str())).ok_or_else(missing)
@@ -107,13 +109,8 @@ pub async fn observe(
     for listener in spec.listeners() {
         let Some([name, chain, key]) = listener.own_certificate() else { continue };
         let secret = find(&place.secret_api(), name).await?;
-        // Kafka reads no other format, and would not start.
-        let secret =
-            secret.filter(|it| file(it, key).is_some_and(|it| it.contains("BEGIN PRIVATE KEY")));
-        let chain = secret
-            .as_ref()
-            .and_then(|it| file(it, chain))
-            .filter(|it| it.contains("BEGIN CERTIFICATE"));
+        let files = secret.as_ref().and_then(|it| file(it, chain).zip(file(it, key)));
+        let chain = files.filter(|(chain, key)| is_usable(chain, key)).map(|(chain, _)| chain);
         exposure
             .certificates
             .extend(chain.map(|it| (listener.name.to_owned(), certificates_in(it))));
@@ -146,6 +143,15 @@ pub async fn observe(
         spec.brokers().filter_map(|id| Some((id, spec.missing_for_listeners(id)?))).collect();
     snapshot.seen.listeners = listeners;
     Ok(())
+}
+
+/// Kafka does not start with another format of keys. With the key of another certificate it starts, and each handshake fails. It also
+/// knows algorithms that cannot be compared here.
+fn is_usable(chain: &str, key: &str) -> bool {
+    let pair = Certificate::first(chain).zip(Key::parse(key));
+    chain.contains("BEGIN CERTIFICATE")
+        && key.contains("BEGIN PRIVATE KEY")
+        && pair.is_none_or(|(certificate, key)| certificate.public_key == key.der_bytes())
 }
 
 /// Only the certificates of a PEM text. The status shows them, and the same text may have the private key.
@@ -360,6 +366,14 @@ mod tests {
             ["h", "[fd00::1]", "[fd00::1]"]
         );
         assert_eq!(choose_addresses(&[]), None);
+    }
+
+    #[test]
+    fn key_of_another_certificate_is_not_used() {
+        let [old, new] =
+            [(); 2].map(|()| rcgen::generate_simple_self_signed(["a".to_owned()]).unwrap());
+        let fits = |key: &rcgen::KeyPair| is_usable(&new.cert.pem(), &key.serialize_pem());
+        assert_eq!([&new.signing_key, &old.signing_key].map(fits), [true, false]);
     }
 
     #[test]

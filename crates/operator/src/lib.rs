@@ -5,6 +5,7 @@
 #![forbid(unsafe_code)]
 
 mod absence;
+mod adopted_services;
 mod apply;
 mod authority;
 mod balancer;

@@ -130,6 +130,17 @@ impl ClusterSpec<'_> {
         }
     }
 
+    /// The name of a pod's port. After a hand-back, Strimzi's Services look for its own names, and two of those are older than its rule.
+    pub fn port_name(&self, listener: &Listener<'_>) -> String {
+        let name = match (listener.name, listener.port, listener.access()) {
+            ("plain", 9092, Access::Internal) => "clients",
+            ("tls", 9093, Access::Internal) => "clientstls",
+            (name, ..) => name,
+        };
+        let is_taken = self.listeners().any(|it| it.name == name);
+        format!("tcp-{}", if is_taken { listener.name } else { name })
+    }
+
     /// The Service of one broker. Strimzi leaves out the name of its oldest listener.
     pub fn service_of(&self, listener: &Listener<'_>, id: NodeId) -> Option<String> {
         Some(match (listener.name, listener.port) {
@@ -473,5 +484,20 @@ mod tests {
             assert!(!hosts.contains("no host") && cluster.listener_hosts("my-c-1").is_empty());
             assert_eq!(cluster.status()["listeners"][0]["bootstrapServers"], "all.example:9094");
         });
+    }
+
+    #[test]
+    fn ports_of_pods_have_strimzis_names() {
+        let names = |third: &str| {
+            let listeners = [("plain", 9092), ("tls", 9093), (third, 9095)];
+            let listeners = listeners
+                .map(|(name, port)| json!({ "name": name, "port": port, "type": "internal" }));
+            with_cluster(
+                |kafka, _| kafka["kafka"]["listeners"] = json!(listeners),
+                |cluster| Vec::from_iter(cluster.listeners().map(|it| cluster.port_name(&it))),
+            )
+        };
+        assert_eq!(names("more"), ["tcp-clients", "tcp-clientstls", "tcp-more"]);
+        assert_eq!(names("clients"), ["tcp-plain", "tcp-clientstls", "tcp-clients"]);
     }
 }

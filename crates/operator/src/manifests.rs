@@ -341,7 +341,7 @@ impl ClusterSpec<'_> {
         }
         if roles.is_broker {
             ports.push(port(REPLICATION, REPLICATION_PORT));
-            ports.extend(self.listeners().map(|it| port(&format!("tcp-{}", it.name), it.port)));
+            ports.extend(self.listeners().map(|it| port(&self.port_name(&it), it.port)));
         }
         json!(ports)
     }

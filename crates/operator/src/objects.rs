@@ -32,6 +32,8 @@ pub const FILE_CONTROLLERS: &str = "quorate.io/file-controllers";
 pub const CLUSTER_ID: &str = "quorate.io/cluster-id";
 /// The annotation of a claim with the roles of its node. A pool's spec may ask for a change that was refused.
 pub const ROLES: &str = "quorate.io/roles";
+/// The annotation of a claim whose node was removed by a scale-down.
+pub const REMOVED: &str = "quorate.io/removed";
 /// The annotation of the claim on which a controller with JBOD volumes has its metadata log.
 pub const METADATA_LOG: &str = "quorate.io/metadata-log";
 /// The finalizer that keeps a deleted pool until its nodes are removed.

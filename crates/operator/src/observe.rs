@@ -156,6 +156,7 @@ pub async fn observe_processes(
         rejections::observe(place, snapshot).await?;
     }
     processes(place, snapshot, memory).await?;
+    snapshot.seen.small_claims = claims::outdated(place, snapshot);
     if !snapshot.seen.is_in_charge() {
         let now = memory.now().wall_ms.unsigned_abs() / 1000;
         snapshot.seen.strimzi.misfits = strimzi::misfits(place, snapshot, now).await?;
@@ -241,13 +242,19 @@ async fn auto_rebalance(
 
 /// Reads what the operator has created, and compares it with what it would create now.
 async fn own_objects(place: &Place, snapshot: &mut Snapshot, now: Now) -> Result<(), String> {
-    let (claims, services, budgets, maps, policies) = tokio::try_join!(
+    let (claims, mut services, budgets, maps, policies) = tokio::try_join!(
         place.list::<PersistentVolumeClaim>(),
         place.list::<Service>(),
         place.list::<PodDisruptionBudget>(),
         place.list::<ConfigMap>(),
         place.list::<NetworkPolicy>(),
     )?;
+    for service in services
+        .iter_mut()
+        .filter(|it| crate::adopted_services::is_shared(&it.metadata, &place.cluster))
+    {
+        service.annotations_mut().remove(REVISION);
+    }
     snapshot.secrets = place.own_secrets().await?;
     let pods = place.list::<Pod>().await?;
     snapshot.pods = Pods::new(&pods);

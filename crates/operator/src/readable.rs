@@ -6,8 +6,12 @@ use bytes::Bytes;
 
 /// `serde_json` reads 128 levels, and Kubernetes stores 10,000. No field that the operator reads is nearly this deep.
 const DEPTH_MAX: usize = 64;
-/// The operator never reads this list, and a write without it keeps it. Its times come from clients, and may be impossible.
+/// A write without this list keeps it. Its times come from clients, and may be impossible. The operator reads only that of Services.
 const MANAGED_FIELDS: &[u8] = b"\"managedFields\":[";
+/// What a list that is kept loses.
+const TIME: &[u8] = b"\"time\":\"";
+/// Stands for the depth of a text that is dropped.
+const TEXT: usize = usize::MAX;
 
 /// Replaces those arrays and objects with `null` in a stream of JSON. An empty list in a write would clear the managed fields.
 #[derive(Default)]
@@ -19,13 +23,20 @@ pub struct Readable {
     is_escaped: bool,
     /// How many bytes of [`MANAGED_FIELDS`] came last.
     matched: usize,
+    /// The same for [`TIME`].
+    matched_time: usize,
+    keeps_managers: bool,
+    /// The depth of the list that is kept now.
+    managers: Option<usize>,
     specs: Option<SpecLimit>,
 }
 
 impl Readable {
     /// A filter for the response to a request with this path.
     pub fn for_path(path: &str) -> Readable {
-        Readable { specs: SpecLimit::for_path(path), ..Readable::default() }
+        let keeps_managers =
+            path.split('/').skip_while(|it| *it != "namespaces").nth(2) == Some("services");
+        Readable { specs: SpecLimit::for_path(path), keeps_managers, ..Readable::default() }
     }
 
     /// The next part of the stream. It may end anywhere.
@@ -51,20 +62,32 @@ impl Readable {
 
     fn follow(&mut self, byte: u8) {
         self.matched = matched_after(MANAGED_FIELDS, self.matched, byte);
+        self.matched_time = matched_after(TIME, self.matched_time, byte);
         match byte {
             _ if self.is_escaped => self.is_escaped = false,
             b'\\' => self.is_escaped = self.is_in_text,
-            b'"' => self.is_in_text = !self.is_in_text,
+            b'"' => {
+                self.is_in_text = !self.is_in_text;
+                self.dropped.take_if(|it| *it == TEXT);
+                if self.is_in_text && self.managers.is_some() && self.matched_time == TIME.len() {
+                    self.dropped.get_or_insert(TEXT);
+                }
+            }
             _ if self.is_in_text => {}
             b'[' | b'{' => {
                 self.depth += 1;
-                let is_unwanted = self.depth == DEPTH_MAX || self.matched == MANAGED_FIELDS.len();
+                let has_managers = self.matched == MANAGED_FIELDS.len();
+                if has_managers && self.keeps_managers {
+                    self.managers.get_or_insert(self.depth);
+                }
+                let is_unwanted = self.depth == DEPTH_MAX || (has_managers && !self.keeps_managers);
                 if is_unwanted && self.dropped.is_none() {
                     self.dropped = Some(self.depth);
                 }
             }
             b']' | b'}' => {
                 self.dropped.take_if(|it| *it == self.depth);
+                self.managers.take_if(|it| *it == self.depth);
                 self.depth = self.depth.saturating_sub(1);
             }
             _ => {}
@@ -95,6 +118,21 @@ mod tests {
         let wanted = [nested(DEPTH_MAX - 1, "null"), managed("null"), plain];
         for part_length in [1, 7, 10_000] {
             assert_eq!(filtered("kafkatopics", &stream.join("\n"), part_length), wanted.join("\n"));
+        }
+    }
+
+    #[test]
+    fn service_keeps_its_managers_without_their_times() {
+        let service = |time| {
+            format!(
+                r#"{{"managedFields":[{{"time":{time},"manager":"a"}}],"labels":{{"time":"1"}}}}"#
+            )
+        };
+        for part_length in [1, 7, 10_000] {
+            assert_eq!(
+                filtered("services", &service(r#""9999-\"]""#), part_length),
+                service("null")
+            );
         }
     }
 

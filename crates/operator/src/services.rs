@@ -153,10 +153,10 @@ impl ClusterSpec<'_> {
 
     /// `minAvailable` of the budget. It also counts pods that have lost their pool. Nothing would replace those, so then all stay.
     pub fn pods_that_stay(&self, spare: usize) -> usize {
-        let nodes = BTreeSet::from_iter(self.seen.nodes());
-        match self.seen.pods.keys().filter(|id| !nodes.contains(id)).count() {
-            0 => nodes.len().saturating_sub(spare),
-            without_pool => nodes.len() + without_pool,
+        let nodes = BTreeSet::from_iter(self.seen.nodes()).len();
+        match self.seen.pods_without_pool().count() {
+            0 => nodes.saturating_sub(spare),
+            without_pool => nodes + without_pool,
         }
     }
 

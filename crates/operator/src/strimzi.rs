@@ -156,6 +156,19 @@ fn never_applied(kafka: &Value, kind: Kind, all: &[DynamicObject]) -> Option<Str
     ))
 }
 
+/// Names the settings that a broker's file lacks. Strimzi drops many, such as `ssl.client.auth`, with only a line in its log.
+fn ignored_setting(kafka: &Value, file: &Properties) -> Option<String> {
+    let mut names = settings(kafka);
+    names.retain(|name, _| file.get(name).is_none() && !name.starts_with("quorate."));
+    let names = Vec::from_iter(names.into_keys().take(10)).join(", ");
+    (!names.is_empty()).then(|| {
+        format!(
+            "Strimzi has not applied these settings of spec.kafka.config, and this operator would: {names}. Remove them. If you \
+             want them, add them after the adoption"
+        )
+    })
+}
+
 impl ClusterSpec<'_> {
     /// Compares a pod of Strimzi and its file with what the node would get.
     fn misfit(&self, id: NodeId, pod: &Pod, file: &str) -> Result<(), String> {
@@ -187,6 +200,7 @@ impl ClusterSpec<'_> {
         }
         let own = self.properties(id, &name, shape.roles, &shape.volumes);
         let theirs = Properties::parse(file.as_bytes(), &name).map_err(|it| it.to_string())?;
+        let ignored = ignored_setting(self.kafka, &theirs);
         let theirs = |key: &str| theirs.get(key).map_or("", |it| it.value.as_str());
         let directories = own.get("log.dirs").map_or("", String::as_str);
         if BTreeSet::from_iter(directories.split(',')) != theirs("log.dirs").split(',').collect() {
@@ -196,7 +210,7 @@ impl ClusterSpec<'_> {
             return Err(unapplied("volumes for its metadata"));
         }
         if shape.roles.is_broker {
-            return Ok(());
+            return ignored.map_or(Ok(()), Err);
         }
         let text: String = own.iter().map(|(key, value)| format!("{key}={value}\n")).collect();
         let parsed = Properties::parse(text.as_bytes(), "spec.kafka.config");
@@ -256,4 +270,16 @@ fn resources_that_strimzi_ignores_block_the_adoption() {
     };
     assert!(blocks(Kind::KafkaTopic, 1));
     assert!(!blocks(Kind::KafkaTopic, 0) && !blocks(Kind::KafkaUser, 1));
+}
+
+#[cfg(test)]
+#[test]
+fn settings_that_strimzi_ignores_block_the_adoption() {
+    let config = json!({ "ssl.client.auth": "required", "num.partitions": 3, "listeners": "ignored by both" });
+    let why = |text: &str| {
+        let file = Properties::parse(text.as_bytes(), "its file").unwrap();
+        ignored_setting(&json!({ "kafka": { "config": config } }), &file)
+    };
+    assert!(why("num.partitions=3").is_some_and(|it| it.contains("would: ssl.client.auth. ")));
+    assert_eq!(why("num.partitions=3\nssl.client.auth=required"), None);
 }

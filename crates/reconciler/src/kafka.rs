@@ -385,9 +385,8 @@ fn own_warnings(seen: &Observed) -> Vec<Warning> {
         );
         warn(Reason::ForeignCordon, message);
     }
-    let orphans = join(
-        seen.pods.keys().filter(|id| !seen.is_leaving(**id) && seen.nodes().all(|it| it != **id)),
-    );
+    let orphans =
+        join(&Vec::from_iter(seen.pods_without_pool().filter(|id| !seen.is_leaving(*id))));
     if !orphans.is_empty() {
         let message = format!(
             "Nodes [{orphans}] belong to no pool. The operator leaves them as they are, and does not replace their pods. \

@@ -45,6 +45,8 @@ pub struct Observed {
     pub claims: BTreeSet<NodeId>,
     /// The same with the pool in the claim's name. That pool may be missing.
     pub pool_claims: BTreeSet<(String, NodeId)>,
+    /// Those among them that were marked when their node [left](Observed::has_left).
+    pub removed_claims: BTreeSet<(String, NodeId)>,
     /// Whether new volumes get the cluster id of an earlier `Kafka` resource. It comes from claims or from the status.
     pub inherits_id: bool,
     /// Whether the cluster's CA has a new key that is not in use yet. Only current pods are sure to trust it.
@@ -109,6 +111,12 @@ impl Observed {
     /// The nodes of all pools.
     pub fn nodes(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.pools.values().flat_map(|it| &it.status.node_ids).copied()
+    }
+
+    /// The nodes that have a pod, but are in no pool.
+    pub fn pods_without_pool(&self) -> impl Iterator<Item = NodeId> + '_ {
+        let nodes = BTreeSet::from_iter(self.nodes());
+        self.pods.keys().copied().filter(move |id| !nodes.contains(id))
     }
 
     /// Whether a node has a ready pod that is not being deleted.

@@ -34,14 +34,19 @@ fn lacks_status(pool: &NodePool) -> bool {
 }
 
 /// The nodes of a pool without a status that have only claims. Removed nodes have claims too. If Kafka cannot tell which those
-/// are, they all start, and an ordinary scale-down follows.
+/// are, their claims do. Without that mark they all start, and an ordinary scale-down follows.
 fn stopped_nodes(seen: &Observed, name: &str, pool: &NodePool) -> Vec<NodeId> {
     if !lacks_status(pool) {
         return Vec::new();
     }
-    let is_known = |id: &NodeId| {
-        let metadata = seen.metadata.as_ref();
-        metadata.is_none_or(|it| it.brokers.contains_key(id) || it.quorum.voters.contains_key(id))
+    let is_marked = |id: &NodeId| seen.removed_claims.contains(&(name.to_owned(), *id));
+    let is_known = |id: &NodeId| match &seen.metadata {
+        // After a forced scale-down, partitions still name the broker.
+        Some(it) => {
+            it.brokers.get(id).is_some_and(|it| it.is_registered || !is_marked(id))
+                || it.quorum.voters.contains_key(id)
+        }
+        None => !is_marked(id),
     };
     let own = seen.pool_claims.iter().filter(|(it, _)| it == name).map(|(_, id)| *id);
     let own = Vec::from_iter(own.filter(is_known));

@@ -145,6 +145,13 @@ impl Observed {
         self.queue.deleting().is_some_and(|it| it.nodes().any(|it| it == id))
             && !self.only_loses_broker(id)
     }
+
+    /// Whether a scale-down has deleted the pod of this node, and the quorum does not need it back.
+    pub fn has_left(&self, id: NodeId) -> bool {
+        self.is_leaving(id)
+            && !self.pods.contains_key(&id)
+            && crate::pools::missing_pods(self).all(|it| it != id)
+    }
 }
 
 /// Whether a pool with both roles should keep only its controllers. That is a scale-down of its brokers.

@@ -307,3 +307,18 @@ fn claim_of_a_removed_node_brings_no_role_back() {
     world.settle();
     assert!(!world.truth.queue.shapes[CONTROLLERS].roles.is_broker);
 }
+
+/// A scale-down would follow, and take the highest id, which has the data.
+#[test]
+fn restored_pool_starts_no_removed_broker() {
+    let mut world = World { has_slow_nodes: true, ..World::default() };
+    world.truth.spec.version = "4.4.0".to_owned();
+    world.truth.pools.insert(POOL.to_owned(), pool(2, true, false));
+    for id in [0, 1, 2].map(NodeId) {
+        world.truth.claims.insert(id);
+        world.truth.pool_claims.insert((POOL.to_owned(), id));
+    }
+    world.truth.removed_claims.insert((POOL.to_owned(), NodeId(1)));
+    world.settle();
+    assert_eq!(world.truth.pools[POOL].status.node_ids, [0, 2].map(NodeId).into());
+}
