@@ -51,6 +51,14 @@ impl AsLeader<'_> {
                 id == self.config.node_id || proven.is_none() || it.key.directory_id == proven
             };
             match reported.remove(&id).filter(is_own) {
+                // Its disk may be lost. The log would then name a directory that never votes again.
+                Some(_)
+                    if id != self.config.node_id && !self.has_fetched_lately(id, cx.now.time) =>
+                {
+                    return invalid(format!(
+                        "voter {id} does not fetch from the leader, so its directory id may have changed; try again when it is online"
+                    ));
+                }
                 Some(v) if v.kraft_version_range.0 <= level && level <= v.kraft_version_range.1 => {
                     voters.push(v);
                 }

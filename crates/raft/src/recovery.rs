@@ -517,8 +517,10 @@ impl Raft {
                 "no voter has a longer log than this one, which ends at {}; this voter can vote again",
                 self.log.end()
             )
-        } else {
+        } else if self.is_voter() {
             format!("caught up with the leader at {}; this voter can vote again", self.log.end())
+        } else {
+            format!("caught up with the leader at {}", self.log.end())
         };
         cx.push(Action::Log { level: LogLevel::Info, message });
     }

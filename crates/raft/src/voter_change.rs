@@ -226,6 +226,14 @@ impl AsLeader<'_> {
                     "node {id} at {place} did not report which kraft.version it supports; try again"
                 ),
             )),
+            // Kafka has this code for each failure of the call.
+            Err(RpcFailure::Authentication) => Some((
+                ErrorCode::RequestTimedOut,
+                format!(
+                    "node {id} at {place} and this leader do not accept each other's login, user or certificate; nothing was \
+                     changed. Compare their security settings and super.users. The log of node {id} says more"
+                ),
+            )),
             Err(failure) => Some((
                 ErrorCode::RequestTimedOut,
                 format!(

@@ -231,6 +231,22 @@ fn nobody_reports_an_address_for_the_leader() {
 }
 
 #[test]
+fn upgrade_waits_for_a_voter_that_has_stopped_since_its_report() {
+    let (mut world, leader) = settled(Kind::Static, &VOTERS);
+    let (stopped, token) = (followers(&world)[0], RequestId(u64::MAX));
+    let upgrade = |world: &mut World| {
+        world.run(LONG);
+        world.step(leader, Event::UpgradeKraftVersion { token, level: 1, validate_only: false });
+        world.raft(leader).kraft_version()
+    };
+    world.run(LONG);
+    world.crash(stopped);
+    assert_eq!(upgrade(&mut world), 0);
+    world.start(stopped);
+    assert_eq!(upgrade(&mut world), 1);
+}
+
+#[test]
 fn upgrade_needs_each_first_listener_on_all_voters() {
     let (mut world, leader) = settled(Kind::Static, &VOTERS);
     let order = VOTERS.into_iter().filter(|it| *it != leader).chain([leader]);

@@ -226,6 +226,16 @@ fn new_voter_must_support_kraft_version() {
 }
 
 #[test]
+fn new_voter_that_denies_the_leader_is_not_called_unreachable() {
+    let mut leader = committed(&[1, 2].map(NodeId));
+    let actions = leader.ask(1, PeerRequest::AddRaftVoter(add_request(4)));
+    let rpc = probe(&actions).expect("4 is asked what it supports");
+    let actions = leader.step(Event::Response { rpc, result: Err(RpcFailure::Authentication) });
+    assert_eq!(code(&actions), Some(ErrorCode::RequestTimedOut));
+    assert!(format!("{actions:?}").contains("do not accept each other's login"), "{actions:?}");
+}
+
+#[test]
 fn resigning_leader_ends_pending_voter_change() {
     let mut adding = committed(&[1, 2].map(NodeId));
     adding.ask(1, PeerRequest::AddRaftVoter(add_request(4)));
@@ -507,6 +517,7 @@ fn kraft_version_upgrade_keeps_fetch_progress() {
     leader.synced();
     leader.fetched(2, 11);
     assert_eq!(leader.raft.high_watermark(), Some(11));
+    leader.fetched(3, 11);
     let upgrade = |leader: &mut Replica| {
         let event =
             Event::UpgradeKraftVersion { token: RequestId(0), level: 1, validate_only: false };
