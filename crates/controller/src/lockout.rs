@@ -115,18 +115,15 @@ fn is_locked_out(
     };
     // An ACL may be for certain addresses only.
     let listeners = before.cluster.controllers().flat_map(|it| &it.listeners);
-    let addresses: Vec<Option<IpAddr>> = listeners.map(|it| it.host.parse().ok()).collect();
+    let advertised = listeners.filter_map(|it| it.host.parse().ok());
     let seen = raft.users.values().map(|(_, address)| *address);
-    // A controller has a host name, or calls from another address than it advertises. Then the address of this one's own calls
-    // is not known here, and may be any that an ACL names.
-    let may_be_any =
-        addresses.contains(&None) || seen.clone().any(|it| !addresses.contains(&Some(it)));
-    let named = if may_be_any { addresses_to_check(login, before, after) } else { BTreeSet::new() };
+    // Only the others see from which address this node calls. It may be any that an ACL names, whatever this node advertises.
+    let named = addresses_to_check(login, before, after);
     let has_unchecked_hosts = named.len() > 2 * HOSTS_MAX;
     if has_unchecked_hosts {
         return !authorizer.is_super_user(login);
     }
-    let addresses = addresses.iter().flatten().copied().chain(seen).chain(named);
+    let addresses = advertised.chain(seen).chain(named);
     let mut addresses = addresses.chain([IpAddr::V4(Ipv4Addr::UNSPECIFIED)]);
     addresses.any(|it| may_act(before, it) && !may_act(after, it))
 }

@@ -2,7 +2,7 @@
 
 use crate::cluster_view::ClusterView;
 use crate::decide::refusal::ApiError;
-use quorate_base::{NodeId, Uuid};
+use quorate_base::{Epoch, NodeId, Uuid};
 use quorate_metadata::Image;
 use quorate_protocol::records::PartitionRecord;
 use quorate_protocol::{ErrorCode, MetadataRecord};
@@ -13,12 +13,15 @@ pub const MAX_PARTITIONS_PER_REQUEST: i64 = 10_000;
 /// and their records have to fit into one append. Kafka has no such limit.
 pub const MAX_REPLICAS_PER_REQUEST: i64 = 100_000;
 
+/// No partition has this many elections. Only a recovery or a restore sets such a leader epoch.
+const RAISED_EPOCH_MIN: Epoch = 1_000_000;
+
 /// The live brokers of an assignment: the ISR that a new partition starts with.
 pub fn initial_isr(view: &ClusterView<'_>, replicas: &[NodeId]) -> Vec<NodeId> {
     replicas.iter().copied().filter(|it| view.is_active(*it)).collect()
 }
 
-/// The record of a new partition: led by the first of its ISR, with epochs 0.
+/// The record of a new partition: led by the first of its ISR.
 pub fn record(
     view: &ClusterView<'_>,
     topic: Uuid,
@@ -36,13 +39,20 @@ pub fn record(
         topic_id: topic,
         partition_id: index,
         leader: NodeId::or_minus_one(isr.first().copied()),
-        leader_epoch: 0,
+        leader_epoch: first_leader_epoch(view.image(), topic),
         partition_epoch: 0,
         replicas: numbers(replicas),
         isr: numbers(isr),
         directories,
         ..Default::default()
     })
+}
+
+/// It is 0, as in Kafka, unless a recovery or a restore has raised the topic's epochs. That may have dropped a partition with this
+/// number. A broker that still has its folder truncates it only if the new records have a later epoch.
+fn first_leader_epoch(image: &Image, topic: Uuid) -> Epoch {
+    let of_topic = image.topics.partition(topic, 0).map(|it| it.leader_epoch());
+    of_topic.filter(|it| *it >= RAISED_EPOCH_MIN).unwrap_or(0)
 }
 
 /// The error if no broker of a manual assignment is live.

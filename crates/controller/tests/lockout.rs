@@ -157,18 +157,17 @@ fn only_controllers_set_a_password_for_their_users() {
     assert_eq!(set(false, "admin", "controller"), "NONE");
 }
 
-/// The address of a controller with a host name is not in the metadata.
+/// The metadata does not have the address from which the leader calls, even if it advertises an IP address.
 #[test]
 fn address_of_controller_is_not_denied() {
-    for (host, denied, expected) in [
-        ("10.0.0.2", "10.0.0.2", "POLICY_VIOLATION"),
-        ("10.0.0.2", "10.0.0.9", "NONE"),
-        ("controller-2", "10.0.0.2", "POLICY_VIOLATION"),
-    ] {
+    for (host, denied) in
+        [("10.0.0.2", "10.0.0.2"), ("10.0.0.2", "10.0.0.9"), ("controller-2", "10.0.0.2")]
+    {
         let mut desk = with_controller_at(host);
         assert_eq!(allow(&mut desk, "controller", CLUSTER_ACTION).0, "NONE");
         let (code, _) = create(&mut desk, "controller", denied, CLUSTER_ACTION, DENY);
-        assert_eq!(code, expected, "{host} {denied}");
+        assert_eq!(code, "POLICY_VIOLATION", "{host} {denied}");
+        assert_eq!(create(&mut desk, "other", denied, CLUSTER_ACTION, DENY).0, "NONE");
     }
 }
 

@@ -422,6 +422,23 @@ fn test_create_partitions() {
 }
 
 #[test]
+fn added_partition_has_a_later_epoch_than_one_that_a_recovery_dropped() {
+    let raised = quorate_base::Attempt::from_number(1_800_000_000).raise_leader_epoch(0, 1_000);
+    for (leader_epoch, expected) in [(7, 0), (raised, raised)] {
+        let mut desk = desk();
+        create(&mut desk, vec![by_hand("t", &[&[NodeId(1)]])]);
+        let topic_id = desk.image.topics.by_name("t").expect("it was created").id;
+        let first = desk.image.topics.partition(topic_id, 0).expect("it was created").to_state();
+        let first = quorate_metadata::PartitionState { leader_epoch, ..first };
+        let first = quorate_metadata::Partition::new(first).expect("it is valid");
+        desk.apply(first.to_record(topic_id, 0, desk.image.metadata_version()));
+        let (_, records) = add(&mut desk, vec![more("t", 2, None)], false);
+        let [MetadataRecord::Partition(it)] = records.as_slice() else { panic!("{records:?}") };
+        assert_eq!(it.leader_epoch, expected);
+    }
+}
+
+#[test]
 fn too_many_new_partitions_fail_the_request() {
     let mut desk = desk();
     create(&mut desk, vec![by_hand("t", &[&[NodeId(1)]]), by_hand("u", &[&[NodeId(1)]])]);
