@@ -440,6 +440,31 @@ fn controllers_cannot_use_a_delegation_token() {
 }
 
 #[test]
+fn oauth_login_that_only_kafka_can_make_is_refused() {
+    let with = |more: &str| {
+        load_with(&format!(
+            "listener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT\nsasl.enabled.mechanisms=OAUTHBEARER\n\
+             sasl.mechanism.controller.protocol=OAUTHBEARER\nsasl.oauthbearer.jwks.endpoint.url=file:/keys\n\
+             sasl.oauthbearer.token.endpoint.url=https://issuer/token\n\
+             sasl.oauthbearer.client.credentials.client.id=node\n\
+             sasl.oauthbearer.client.credentials.client.secret=x\n{more}"
+        ))
+    };
+    with("").unwrap();
+    let own = "listener.name.controller.oauthbearer.sasl";
+    let bearer = "org.apache.kafka.common.security.oauthbearer.JwtBearerJwtRetriever";
+    for (line, why) in [
+        (format!("{own}.login.callback.handler.class=com.example.H"), "cannot run Java"),
+        (format!("{own}.oauthbearer.jwt.retriever.class={bearer}"), "only from a file"),
+        ("sasl.oauthbearer.client.credentials.client.secret=".to_owned(), "clientSecret"),
+        ("sasl.oauthbearer.assertion.file=/a".to_owned(), "no assertions"),
+    ] {
+        let error = with(&line).unwrap_err();
+        assert!(error.contains(why), "{error}");
+    }
+}
+
+#[test]
 fn http_listener_shares_no_name_with_another_one() {
     for (name, scheme) in [("HTTPS", "https://"), ("HTTP", "")] {
         let error = load_with(&format!(

@@ -14,6 +14,11 @@ pub enum Mechanism {
 }
 
 impl Mechanism {
+    /// The value for this mechanism: that with the prefix `<mechanism>.`, or else the one without.
+    pub(super) fn setting(self, get: super::Lookup<'_>, key: &str) -> Option<String> {
+        get(&format!("{}.{key}", self.name().to_lowercase())).or_else(|| get(key))
+    }
+
     /// All mechanisms.
     pub const ALL: [Mechanism; 5] = [
         Mechanism::Plain,

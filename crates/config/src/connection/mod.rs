@@ -291,8 +291,7 @@ impl MechanismSettings {
         get: Lookup<'_>,
         problems: &mut Vec<Unusable>,
     ) -> MechanismSettings {
-        let prefix = format!("{}.", mechanism.name().to_lowercase());
-        let own = |key: &str| get(&format!("{prefix}{key}")).or_else(|| get(key));
+        let own = |key: &str| mechanism.setting(get, key);
         let mut wrong =
             |key: &str, why: String| problems.push(Unusable { key: key.to_owned(), why });
         let jaas = own("sasl.jaas.config").and_then(|text| match Jaas::parse(&text) {

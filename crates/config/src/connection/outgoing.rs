@@ -4,6 +4,10 @@ use super::{
     Lookup, Mechanism, MechanismSettings, NO_JAVA, Protocol, TlsSettings, Unusable, is_foreign,
 };
 
+/// It names a secret setting, because `migrate plan` expects those to be missing in the report of a running node.
+const CLIENT_CREDENTIALS: &str =
+    "a token in a file, or clientId and clientSecret in sasl.jaas.config,";
+
 /// The settings, before any file they name is read.
 #[derive(Clone, Debug)]
 pub struct OutgoingSettings {
@@ -52,17 +56,26 @@ fn read_sasl(
         return None;
     };
     for class in ["sasl.client.callback.handler.class", "sasl.login.callback.handler.class"] {
-        if get(class).is_some_and(|name| is_foreign(&name)) {
+        if mechanism.setting(get, class).is_some_and(|name| is_foreign(&name)) {
             problems.push(Unusable::new(class, NO_JAVA));
         }
+    }
+    if mechanism == Mechanism::OauthBearer {
+        let why = "Quorate sends no assertions. It gets tokens only from a file, or with a client's id and secret";
+        problems.extend(assertion_setting(get).map(|key| Unusable::new(key, why)));
     }
     let before = problems.len();
     let settings = MechanismSettings::read(mechanism, get, problems);
     let has = |option: &str| settings.jaas.as_ref().is_some_and(|j| j.option(option).is_some());
     let (complete, needed) = match mechanism {
-        Mechanism::OauthBearer => {
-            (settings.oauth.token_url.is_some(), "sasl.oauthbearer.token.endpoint.url")
-        }
+        Mechanism::OauthBearer => match settings.oauth.token_url.as_deref() {
+            None => (false, "sasl.oauthbearer.token.endpoint.url"),
+            Some(url) => {
+                let has_client =
+                    settings.oauth.client_id.is_some() && settings.oauth.client_secret.is_some();
+                (url.starts_with("file:") || has_client, CLIENT_CREDENTIALS)
+            }
+        },
         Mechanism::Gssapi => {
             let missing = settings.kerberos.as_ref().and_then(|it| it.missing_for_login());
             (missing.is_none(), missing.unwrap_or_default())
@@ -75,4 +88,18 @@ fn read_sasl(
         problems.push(Unusable::new(mechanism_key, &why));
     }
     Some(settings)
+}
+
+/// The setting that makes Kafka ask for its token with a signed assertion.
+fn assertion_setting(get: Lookup<'_>) -> Option<&'static str> {
+    const RETRIEVER: &str = "sasl.oauthbearer.jwt.retriever.class";
+    let value = |key| Mechanism::OauthBearer.setting(get, key).unwrap_or_default();
+    let mut files =
+        ["sasl.oauthbearer.assertion.file", "sasl.oauthbearer.assertion.private.key.file"]
+            .into_iter();
+    let is_bearer = value(RETRIEVER).ends_with(".JwtBearerJwtRetriever");
+    let has_endpoint = !value("sasl.oauthbearer.token.endpoint.url").starts_with("file:");
+    is_bearer
+        .then_some(RETRIEVER)
+        .or_else(|| files.find(|it| has_endpoint && !value(it).is_empty()))
 }

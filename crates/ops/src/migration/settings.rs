@@ -253,6 +253,21 @@ mod tests {
     }
 
     #[test]
+    fn running_node_reports_no_secret_for_its_tokens() {
+        let text = format!(
+            "{GOOD}listener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT\nsasl.enabled.mechanisms=OAUTHBEARER\n\
+             sasl.mechanism.controller.protocol=OAUTHBEARER\nsasl.oauthbearer.jwks.endpoint.url=file:/keys\n\
+             sasl.oauthbearer.token.endpoint.url=https://issuer/token\n"
+        );
+        let properties = Properties::parse(text.as_bytes(), "f").unwrap();
+        for has_secrets in [true, false] {
+            let mut findings = Findings::default();
+            check(&properties, has_secrets, "node 1", &mut findings);
+            assert_eq!(findings.refuses(), has_secrets, "{findings:?}");
+        }
+    }
+
+    #[test]
     fn plain_file_has_no_findings() {
         assert_eq!(checked("").0, []);
     }
