@@ -11,7 +11,8 @@ use std::sync::mpsc::channel;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-const PATIENCE: Duration = Duration::from_secs(10);
+/// How long a caller waits for one file.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
 
 /// A path, and the inode that is read there. Without an inode, the path itself is being looked up.
 type Target = (PathBuf, Option<u64>);

@@ -1,5 +1,6 @@
 //! TLS configurations that follow changes of their files.
 
+use crate::files::PATIENCE;
 use crate::settings::TlsSettings;
 use crate::subjects::{SubjectCheck, Subjects};
 use crate::tls::{Loaded, TlsError, check_for_peers};
@@ -33,6 +34,8 @@ struct State<C> {
     /// The stamps of files that could not be loaded.
     refused: Option<Stamps>,
     looked: Instant,
+    /// When the running check of the files began.
+    looking_since: Option<Instant>,
     peers: Vec<Peer>,
     /// How long after the start the failed checks of `peers` were last repeated.
     peers_checked: Duration,
@@ -90,6 +93,7 @@ impl<C> ReloadingTlsConfig<C> {
             stamps,
             refused: None,
             looked,
+            looking_since: None,
             peers: Vec::new(),
             peers_checked: Duration::ZERO,
         });
@@ -143,7 +147,9 @@ impl<C> ReloadingTlsConfig<C> {
         if let Ok(_looking) = self.looking.try_lock()
             && self.state().looked.elapsed() >= RELOAD_INTERVAL
         {
+            self.state().looking_since = Some(Instant::now());
             self.look();
+            self.state().looking_since = None;
         }
     }
 
@@ -250,9 +256,10 @@ impl<C> ReloadingTlsConfig<C> {
         &self.settings
     }
 
-    /// Whether the changed files cannot be loaded.
+    /// Whether the changed files cannot be loaded, or hang. A check waits for each file in turn, so this does not wait for its end.
     pub fn is_refused(&self) -> bool {
-        self.state().refused.is_some()
+        let state = self.state();
+        state.refused.is_some() || state.looking_since.is_some_and(|it| it.elapsed() > PATIENCE)
     }
 
     /// When the own certificate expires, in seconds since the Unix epoch; `None` without one.

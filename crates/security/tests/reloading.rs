@@ -150,6 +150,38 @@ fn store_is_read_again_after_a_panic() {
 }
 
 #[test]
+fn store_counts_as_refused_while_its_check_hangs() {
+    static DISK: std::sync::Mutex<()> = std::sync::Mutex::new(());
+    let (home, own) = (tempfile::tempdir().unwrap(), authority());
+    let keys = home.path().join("keys.pem");
+    write_keys(&keys, &own, |_| {});
+    let get = |key: &str| match key {
+        "ssl.keystore.location" => Some(keys.display().to_string()),
+        _ => (key == "ssl.keystore.type").then(|| "PEM".to_owned()),
+    };
+    let read = |it: &TlsSettings| {
+        let _disk = DISK.lock();
+        tls::server(it)
+    };
+    let config = ReloadingTlsConfig::load(TlsSettings::read(&get, &mut Vec::new()), read).unwrap();
+    let (config, hang) = (Arc::new(config), DISK.lock());
+    config.reload();
+    let renewed = home.path().join("renewed.pem");
+    write_keys(&renewed, &own, |_| {});
+    std::fs::rename(renewed, &keys).unwrap();
+    let reloaded = Arc::downgrade(&config);
+    std::thread::spawn(move || {
+        while let Some(config) = reloaded.upgrade() {
+            config.reload();
+            std::thread::sleep(RELOAD_INTERVAL / 100);
+        }
+    });
+    connect_until(&config, "it reports the store", || config.is_refused());
+    drop(hang);
+    connect_until(&config, "it reads the store again", || !config.is_refused());
+}
+
+#[test]
 fn renewals_are_checked_after_an_early_start() {
     let (home, own, other) = (tempfile::tempdir().unwrap(), authority(), authority());
     let [keys, trust, bad] = ["keys", "trust", "bad"].map(|it| home.path().join(it));

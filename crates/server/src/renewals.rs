@@ -121,10 +121,15 @@ pub(crate) fn watch_certificates(
         telemetry.certificates.unusable_file.replace(security.unusable_login().or(of_stores));
     };
     record(&security);
-    reload_regularly(move || {
-        security.reload_stores();
-        record(&security);
-    })
+    if has_tls {
+        let (security, record) = (security.clone(), record.clone());
+        reload_regularly(move || {
+            security.reload_stores();
+            record(&security);
+        })?;
+    }
+    // This thread reads no file, so it can report one that hangs.
+    reload_regularly(move || record(&security))
 }
 
 /// Calls `reload` on a thread of its own, until the process ends.

@@ -19,7 +19,7 @@ use crate::http::state::{HttpState, Identity, StateSources};
 use crate::http::{self, HttpLimits, HttpTls, Pages};
 use crate::net::ConnectionContext;
 use crate::net::accept::{self, BoundListener};
-use crate::net::connection_quotas::ConnectionQuotas;
+use crate::net::connection_quotas::{ConnectionQuotas, ignored_limits};
 use crate::net::credentials::{ImageCredentials, LocalCredentials};
 use crate::net::members::{CLIENT_ID_PREFIX, Members};
 use crate::net::peer::Peers;
@@ -153,6 +153,9 @@ fn start_and_wait(
     logging::start(&config.log_level)?;
     if !config.unknown.is_empty() {
         tracing::warn!("ignoring unknown settings: {}", config.unknown.join(", "));
+    }
+    for name in ignored_limits(own, &config.controller_listener_names) {
+        tracing::warn!("Quorate's controller ignores {name}. Use max.connections.per.ip instead");
     }
     let mut prng = Prng::new(random::seed()?);
     let disk = DeletesLater::start(disk)?;
@@ -554,11 +557,12 @@ impl Server {
             self.votes.finish();
             (synced, join_in_time(self.snapshots, || false))
         });
-        drop(self.lock);
         let (Some(synced), Some(written)) = (synced, written) else {
+            std::mem::forget(self.lock);
             tracing::error!("stopped while the disk does not complete what was written to it");
             return exit::FAILED;
         };
+        drop(self.lock);
         match (ended, synced, written) {
             (Ok(end), Ok(is_intact), Ok(())) => {
                 let exit_code = match end.exit_code {

@@ -128,6 +128,11 @@ impl CommittedStore {
         sync_parent(self.disk.as_ref(), &self.path)
     }
 
+    /// The same for `__cluster_metadata-0`, which may be on another disk. A [`CommittedStore::save`] does not touch it, but a vote does.
+    pub fn check_log_syncs(&self) -> Result<(), StorageError> {
+        sync_parent(self.disk.as_ref(), &self.path.with_file_name(METADATA_DIR).join(PROBE))
+    }
+
     /// Tries what [`replace_file`] needs, without a change. Another thread may be replacing the file.
     fn check_replaceable(&self, file: &Path) -> Result<(), StorageError> {
         /// A file of another user can be replaced. An immutable one has another error.

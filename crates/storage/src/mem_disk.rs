@@ -33,6 +33,7 @@ struct State {
     locks: BTreeSet<PathBuf>,
     full: bool,
     failing_syncs: bool,
+    failing_dir: Option<PathBuf>,
     sync_count: u64,
 }
 
@@ -111,6 +112,11 @@ impl MemDisk {
     /// Switches failing syncs on or off.
     pub fn set_failing_syncs(&self, failing: bool) {
         self.state().failing_syncs = failing;
+    }
+
+    /// From now on, the syncs of this directory fail, as if it were on another disk.
+    pub fn fail_syncs_of(&self, dir: &Path) {
+        self.state().failing_dir = Some(dir.to_owned());
     }
 
     /// Whether writes or syncs fail now.
@@ -279,6 +285,13 @@ impl Disk for MemDisk {
     }
 
     fn open_read(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        // As on Linux, a directory can be opened, but not read. No file has this id.
+        let state = self.state();
+        if !state.names.contains_key(path) && state.dirs.contains(path) {
+            let (disk, generation) = (self.clone(), state.generation);
+            return Ok(Arc::new(MemFile { disk, generation, id: u64::MAX }));
+        }
+        drop(state);
         self.open(path)
     }
 
@@ -321,7 +334,7 @@ impl Disk for MemDisk {
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         let mut state = self.state();
-        if state.failing_syncs {
+        if state.failing_syncs || state.failing_dir.as_deref() == Some(dir) {
             return Err(io::Error::other("this disk simulates failing syncs"));
         }
         let (synced, rest) = std::mem::take(&mut state.unsynced_names)

@@ -37,7 +37,7 @@ impl MarkThread {
         telemetry: Arc<Telemetry>,
     ) -> std::io::Result<MarkThread> {
         let (mut newest, mut is_saved) = (store.load().ok().flatten(), true);
-        let mut synced_at = telemetry.clock.time();
+        let [mut synced_at, mut log_synced_at] = [telemetry.clock.time(); 2];
         MarkThread::start_with(move |mark, reads| {
             // The old mark would let a leader truncate the records that this process has just saved.
             let is_old = reads && newest.as_ref().is_some_and(|it| store.is_older_than(it));
@@ -63,6 +63,12 @@ impl MarkThread {
             if telemetry.clock.time().since(synced_at) >= IDLE_SYNC {
                 let synced = store.check_syncs().inspect(|()| synced_at = telemetry.clock.time());
                 checked = synced.and(checked);
+            }
+            if checked.is_ok() && telemetry.clock.time().since(log_synced_at) >= IDLE_SYNC {
+                // Together with a save, a disk that is only slow would seem too slow.
+                telemetry.saving_since.replace(Some(telemetry.clock.time()));
+                checked =
+                    store.check_log_syncs().inspect(|()| log_synced_at = telemetry.clock.time());
             }
             let failure = checked.err().map(|it| it.to_string());
             telemetry.saving_since.replace(None);
@@ -187,6 +193,23 @@ mod tests {
         let telemetry = Telemetry::new(crate::driver::clock::Clock::start());
         let _marks = MarkThread::start(store, telemetry.clone()).unwrap();
         disk.set_failing_syncs(true);
+        await_failing_syncs(&telemetry);
+    }
+
+    #[test]
+    fn folder_of_the_log_is_synced_too() {
+        use quorate_storage::{Disk, METADATA_DIR, MemDisk};
+        let (disk, home) = (Arc::new(MemDisk::new()), std::path::Path::new("/data"));
+        disk.create_dir_all(&home.join(METADATA_DIR)).unwrap();
+        let store = CommittedStore::new(disk.clone(), home);
+        store.save(OffsetAndEpoch { offset: 7, epoch: 1 }).unwrap();
+        disk.fail_syncs_of(&home.join(METADATA_DIR));
+        let telemetry = Telemetry::new(crate::driver::clock::Clock::start());
+        let _marks = MarkThread::start(store, telemetry.clone()).unwrap();
+        await_failing_syncs(&telemetry);
+    }
+
+    fn await_failing_syncs(telemetry: &Telemetry) {
         let began = std::time::Instant::now();
         while !telemetry.unwritable.get().is_some_and(|it| it.contains("failing syncs")) {
             assert!(began.elapsed() < Duration::from_secs(60), "nothing would notice a hung disk");

@@ -4,8 +4,8 @@
 use crate::driver::core::PublishedImage;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use quorate_base::NodeId;
-use quorate_config::NetworkConfig;
 use quorate_config::address::parse_overrides;
+use quorate_config::{NetworkConfig, Properties};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -119,6 +119,17 @@ impl ConnectionQuotas {
         }
         limits
     }
+}
+
+/// The names of the limits in a file that Kafka's controller would apply to these listeners, and Quorate does not.
+pub(crate) fn ignored_limits(properties: &Properties, listeners: &[String]) -> Vec<String> {
+    const RATE: &str = "max.connection.creation.rate";
+    let of_listener = |listener: &String| {
+        ["max.connections", RATE]
+            .map(|it| format!("listener.name.{}.{it}", listener.to_lowercase()))
+    };
+    let names = listeners.iter().flat_map(of_listener).chain([RATE.to_owned()]);
+    names.filter(|it| properties.get(it).is_some()).collect()
 }
 
 /// How many connections an address with this many of the cluster's nodes may need.
@@ -252,5 +263,16 @@ mod tests {
         configured(&mut image, "", "max.connections.per.ip", "90");
         configured(&mut image, "", "max.connections.per.ip.overrides", "10.0.0.7:200");
         assert_eq!([HERE, there].map(|it| limits(&in_file, &image, it).per_address), [90, 200]);
+    }
+
+    #[test]
+    fn limits_that_only_kafka_applies_are_named() {
+        let text = "max.connections=20\nmax.connection.creation.rate=5\n\
+                    listener.name.controller.max.connections=20\nlistener.name.clients.max.connections=20";
+        let properties = Properties::parse(text.as_bytes(), "file").unwrap();
+        assert_eq!(
+            ignored_limits(&properties, &["CONTROLLER".to_owned()]),
+            ["listener.name.controller.max.connections", "max.connection.creation.rate"]
+        );
     }
 }
