@@ -27,7 +27,7 @@ pub fn command() -> Command {
         .about("Compare a stopped broker's partitions with its quorum")
         .long_about(
             "For a broker that has run with the wrong quorum, or may have lost a disk. Finds partitions that it has set aside as strays, that \
-             have a later leader epoch than the quorum, or that it could lead with an empty log. Nothing is changed. The commands that put \
+             have a later leader epoch or producer id than the quorum, or that it could lead with an empty log. Nothing is changed. The commands that put \
              strays back go to the standard output, and all other text to the standard error.",
         )
         .args([words("DIR", "All of the broker's log.dirs").required(true), bootstrap(), command_config()])
@@ -166,11 +166,13 @@ fn report(folders: &Folders<'_>, broker: NodeId) -> bool {
             "Run these commands while broker {broker} is stopped, and then check again. They put back partitions that it has set aside, and \
              delete indexes that would make Kafka take records for expired. Check the dates first: if the wrong quorum has moved a partition \
              to other brokers, its stray is a former replica, and would erase theirs. Move such a stray out of log.dirs instead. \
-             Keep a copy of each stray if there is room: a leader with fewer records cuts it once it is back."
+             Keep a copy of each stray if there is room: a leader with fewer records cuts it once it is back. It may show records again \
+             that were removed with DeleteRecords."
         );
         outln!("{}", commands.join("\n"));
     }
-    let mut problems = Vec::from_iter(folders.later_epoch());
+    let mut problems =
+        Vec::from_iter(folders.later_epoch().or_else(|| folders.later_producer_id()));
     problems.extend(folders.foreign_folder().map(|it| {
         format!("{it}. Otherwise mount the right disk, or keep it stopped until other brokers lead: see docs/guide/elect.md")
     }));

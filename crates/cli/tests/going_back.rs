@@ -352,6 +352,10 @@ fn check_broker_puts_strays_back_by_topic_id() {
     assert!(Command::new("sh").args(["-ec", &commands]).status().unwrap().success());
     assert_eq!(fs::read_to_string(&starts).unwrap(), "0\n1\norders 0 0\n");
 
+    let producers = include_bytes!("../../storage/tests/fixtures/producers.snapshot");
+    fs::write(dir.join(format!("orders-0/{:020}.snapshot", 4)), producers).unwrap();
+    says(check(&own.cluster_id, 11), 1, "has records of producer id 1002");
+
     fs::write(dir.join("orders-0/leader-epoch-checkpoint"), "0\n1\n63000000 0\n").unwrap();
     says(check(&own.cluster_id, 11), 1, "Raise the epochs first");
 

@@ -142,7 +142,8 @@ impl FirstFetches {
                 let message = format!(
                     "broker {id} has truncated its metadata log, and no current snapshot could be written for it. If the quorum was \
                      recovered or runs on old copies, stop that broker, move its __cluster_metadata-0 away, and run \
-                     `quorate check-broker` before you start it"
+                     `quorate check-broker` before you start it. After old copies, also see \"Old copies of disks were put back\" in \
+                     docs/guide/recover.md"
                 );
                 out.push(Action::Log { level: LogLevel::Warn, message });
             } else if end > written {

@@ -115,7 +115,8 @@ impl Node {
             "broker {id} stays fenced: it had metadata up to offset {} before this quorum's log had that offset. That happens after a \
              recovery, or if old copies of the controllers' disks were put back. If this quorum is the right one, stop the broker, \
              move its __cluster_metadata-0 away, and run `quorate check-broker` before you start it. Do that first: the next \
-             election unfences it",
+             election unfences it. After old copies, also raise the producer ids: see \"Old copies of disks were put back\" in \
+             docs/guide/recover.md",
             lost.offset
         );
         let level = LogLevel::Incident(Incident::BrokerStuck);

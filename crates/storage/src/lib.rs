@@ -31,6 +31,7 @@ mod mutant;
 mod node_dir;
 mod own_snapshots;
 mod places;
+mod producer_snapshot;
 mod read_only_disk;
 mod recovery;
 mod replaced_log;
@@ -70,6 +71,7 @@ pub use node_dir::{
     COPY_MANIFEST, LOCK, METADATA_DIR, NodeDir, NodeDirConfig, check_directories, open_node_dir,
 };
 pub use places::{is_among_logs, real_path};
+pub use producer_snapshot::highest_producer_id;
 pub use read_only_disk::ReadOnlyDisk;
 pub use recovery::{
     LogRecovery, PARTITION_METADATA, SnapshotFit, TornTail, ensure_partition_metadata, open_log,

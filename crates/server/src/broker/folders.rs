@@ -9,7 +9,7 @@ use quorate_ops::last_replicas::{
 use quorate_ops::what_if::TopicPartition;
 use quorate_storage::{
     EPOCH_CHECKPOINT, FileDisk, META_PROPERTIES, METADATA_DIR, MetaProperties, PARTITION_METADATA,
-    parse_epochs, topic_in_partition_metadata,
+    highest_producer_id, parse_epochs, topic_in_partition_metadata,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::{FileExt, MetadataExt};
@@ -125,6 +125,13 @@ fn partition_in(folder: &str, ending: &str) -> Option<i32> {
 fn last_epoch(folder: &Path) -> Option<i32> {
     let text = fs::read_to_string(folder.join(EPOCH_CHECKPOINT)).ok()?;
     Some(parse_epochs(&text).ok()?.pop()?.0)
+}
+
+/// The highest producer id that the broker has saved in a partition's folder, at its last clean stop or new segment.
+fn last_producer_id(folder: &Path) -> Option<i64> {
+    let files = fs::read_dir(folder).ok()?.flatten().map(|it| it.path());
+    let newest = files.filter(|it| it.extension().is_some_and(|it| it == "snapshot")).max()?;
+    highest_producer_id(&fs::read(newest).ok()?)
 }
 
 /// The name and the size of a folder's last segment. A name is the first offset, with leading zeros.
@@ -464,6 +471,21 @@ impl<'a> Folders<'a> {
                      see \"Brokers have run with the wrong quorum\" in docs/guide/recover.md"
                 )
             })
+        })
+    }
+
+    /// What to do if the quorum would assign a producer id again. Kafka acknowledges the new owner's records, but drops them as duplicates.
+    ///
+    /// A client may also invent an id. So this must not keep a combined node from starting.
+    pub fn later_producer_id(&self) -> Option<String> {
+        let next = self.image.producer_ids.next_producer_id().unwrap_or(0);
+        replicas(self.image, self.broker).find_map(|(name, _)| {
+            let used = last_producer_id(&self.folder(&name)?.1).filter(|it| *it >= next)?;
+            Some(format!(
+                "partition {name} has records of producer id {used}, but the quorum's next one is {next}. If the controllers' disks are old \
+                 copies, producers get used ids, and brokers drop their acknowledged records as duplicates. Raise the ids first: see \"Brokers \
+                 have run with the wrong quorum\" in docs/guide/recover.md. Ignore this only if a tool has copied the ids from another cluster"
+            ))
         })
     }
 }
