@@ -52,6 +52,33 @@ fn replica_that_was_removed_after_the_backup_does_not_return() {
 }
 
 #[test]
+fn deleted_topic_returns_with_its_last_replicas() {
+    let (old, from) = backed_up();
+    let (to, target) = (from.to_str().unwrap(), inspect(&InspectOptions::of(&from)).log_end());
+    old.reassign("t", &[12]);
+    old.delete("t");
+    quorate(&["backup", "-b", &old.address, "--once", "--to", to]).assert_out(0, "");
+    let _files = old.stop();
+
+    let new = Node::dynamic(1);
+    let (file, offset) = (new.file(), target.offset.to_string());
+    let line = ["restore", "--from", to, "-c", &file, "--standalone", "--no-probe"];
+    quorate(&[&line[..], &["--offset", &offset, "--accept-loss"]].concat())
+        .assert_out(0, "before any starts: t");
+    let image = inspect(&InspectOptions::of(new.dir())).log.image.unwrap().image;
+    let partition = image.topics.by_name("t").and_then(|it| image.topics.partition(it.id, 0));
+    assert_eq!(partition.unwrap().to_state().complete(), [NodeId(12)]);
+}
+
+#[test]
+fn deletion_that_only_a_broker_knows_gets_a_warning() {
+    let (old, from) = backed_up();
+    old.delete("t");
+    let (broker, _) = old.stop();
+    restore(&from, &Node::dynamic(1), &[&broker.dir()]).assert_out(0, "with --stale-brokers: t");
+}
+
+#[test]
 fn wrong_directory_of_a_broker_is_refused() {
     let ((old, from), (other, _)) = (backed_up(), backed_up());
     let new = Node::dynamic(1);

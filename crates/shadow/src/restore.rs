@@ -5,7 +5,8 @@
 //! From the target: topics, settings, ACLs, quotas, credentials and tokens. From the end of the backup:
 //!
 //! * feature levels, which never go down.
-//! * the ISR of each partition. With an old ISR, a replica without acknowledged records could become the leader.
+//! * the ISR of each partition. With an old ISR, a replica without acknowledged records could become the leader. For a deleted
+//!   partition, that is its last ISR: brokers may still have its records.
 //! * broker registrations. All are fenced, and the partitions are changed as fencing changes them.
 //! * the topics that brokers create for themselves.
 //!
@@ -19,12 +20,14 @@
 //! * producer ids, so that none is allocated twice.
 
 mod consequences;
+mod deleted;
 mod image;
 
 pub use consequences::{Consequences, unclean_topics};
 
 use crate::time_target::end_at;
 use crate::{Backup, ClockFault, Replica, ShadowError};
+use deleted::Deleted;
 use quorate_base::{Attempt, Epoch, NodeId, Offset, OffsetAndEpoch, Prng};
 use quorate_metadata::Image;
 use quorate_protocol::records::UserScramCredentialRecord;
@@ -133,6 +136,7 @@ impl RestoreResult {
 pub struct RestorePoint {
     target: Replica,
     backed_up: Replica,
+    deleted: Deleted,
     /// The newest copy of a broker, unless it is older than the backup.
     of_broker: Option<(Image, OffsetAndEpoch)>,
     was_dynamic: bool,
@@ -164,7 +168,15 @@ pub fn find(backup: &Backup, target: Target) -> Result<RestorePoint, ShadowError
         Target::TimeMs(ms) => state_at_time(backup, ms)?,
     };
     let was_dynamic = newest.quorum().kraft_version.is_some_and(|it| it > 0);
-    Ok(RestorePoint { target, backed_up: newest, of_broker: None, was_dynamic, clock_fault })
+    let deleted = Deleted::since(&target, backup, newest.image());
+    Ok(RestorePoint {
+        target,
+        backed_up: newest,
+        deleted,
+        of_broker: None,
+        was_dynamic,
+        clock_fault,
+    })
 }
 
 fn state_at_time(backup: &Backup, ms: i64) -> Result<(Replica, Option<ClockFault>), ShadowError> {
@@ -248,7 +260,16 @@ impl RestorePoint {
     ) -> Option<RestoreResult> {
         let (then, (now, newest_end)) = (self.target.image(), self.newest());
         let (target, backup_end) = (self.target.end(), self.backed_up.end());
-        let restored = image::build(then, now, margins, corrections);
+        // A broker's log may have a deletion that the backup lacks.
+        let last_state = |topic, index| {
+            let backed_up = self.backed_up.image().topics.partition(topic, index);
+            backed_up.or_else(|| self.deleted.partition(topic, index))
+        };
+        let restored = image::build(then, now, &last_state, margins, corrections);
+        let has = |image: &Image, topic| image.topics.by_id(topic).is_some();
+        let topics = then.topics.iter_by_name();
+        let topics = topics.filter(|it| has(self.backed_up.image(), it.id) && !has(now, it.id));
+        let topics_with_older_isr = topics.map(|it| it.name.to_string()).collect();
         Some(RestoreResult {
             id: snapshot_id(target, newest_end, margins, corrections)?,
             newest_end,
@@ -259,6 +280,7 @@ impl RestorePoint {
             timestamp_ms: self.target.timestamp_ms(),
             consequences: Consequences {
                 has_brokers_log: self.of_broker.is_some(),
+                topics_with_older_isr,
                 ..consequences::of(&restored, now)
             },
             image: restored.image,

@@ -59,13 +59,20 @@ fn changes(it: &Consequences) -> String {
             &it.topics_gone,
         ),
         (
-            "topic(s) deleted since are back, and empty: brokers have deleted their data. If they were stopped within a minute, \
-             run quorate check-broker before they start",
+            "topic(s) deleted since are back, and empty where brokers have deleted their data. A broker that was down, or was \
+             stopped within a minute, loses its copy if an empty replica leads. Start the controllers, and run quorate check-broker for each \
+             broker before any starts",
             &it.topics_back_empty,
         ),
         (
-            "topic(s) deleted and created anew since: the older one is back, and empty; the newer one's directories become strays",
+            "topic(s) deleted and created anew since: the older one is back, and empty unless quorate check-broker finds its data; the \
+             newer one's directories become strays",
             &it.topics_replaced,
+        ),
+        (
+            "of these were deleted after the end of the backup, and have the in-sync replicas of that time. If brokers still have \
+             their records, name those that fell behind with --stale-brokers",
+            &it.topics_with_older_isr,
         ),
         ("topic(s) had partitions added since, which are gone", &it.partitions_gone),
         (
@@ -137,7 +144,7 @@ fn warnings(it: &Consequences) -> String {
         // All are shown: each one may cost records.
         out += &format!(
             "WARNING: with these settings, brokers may DELETE RECORDS as soon as they start. To keep a newer value, start the \
-             controllers, and set it with kafka-configs.sh --bootstrap-controller before you start a broker:\n  {}\n",
+             controllers, and set it with Kafka 4's kafka-configs.sh --bootstrap-controller before you start a broker:\n  {}\n",
             it.deleting_settings.join("\n  ")
         );
     }

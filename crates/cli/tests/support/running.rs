@@ -110,6 +110,10 @@ impl Running {
         Admin::connect(&self.address).unwrap().create_topic(topic).unwrap();
     }
 
+    pub fn delete(&self, topic: &str) {
+        Admin::connect(&self.address).unwrap().delete_topic(topic).unwrap();
+    }
+
     /// Begins to move partition 0 of the topic to these brokers.
     pub fn reassign(&self, topic: &str, brokers: &[i32]) {
         let partitions =

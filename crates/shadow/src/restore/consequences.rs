@@ -14,8 +14,10 @@ const VALUE_CHARS_MAX: usize = 80;
 /// The consequences of a restore for brokers and clients.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Consequences {
-    /// Topics that were deleted after the target. They return without data, because brokers have deleted it.
+    /// Topics that were deleted after the target. They return without the data that brokers have deleted.
     pub topics_back_empty: Vec<String>,
+    /// Restored topics whose deletion is only in a broker's log. Their replicas and ISRs are those of the backup's end.
+    pub topics_with_older_isr: Vec<String>,
     /// Topics that were created after the target. They are removed, and brokers rename their directories to `-stray`.
     pub topics_gone: Vec<String>,
     /// Partitions that were added after the target. They are removed.

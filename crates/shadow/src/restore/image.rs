@@ -20,10 +20,14 @@ pub(super) struct Restored {
     pub partitions_without_copy: Vec<String>,
 }
 
+/// Finds the last known state of a deleted partition, by topic id and index.
+type LastState<'a> = dyn Fn(Uuid, i32) -> Option<&'a Partition> + 'a;
+
 /// `then` is the state at the target, and `now` the one at the end of the backup.
 pub(super) fn build(
     then: &Image,
     now: &Image,
+    last_state: &LastState<'_>,
     margins: CounterMargins,
     corrections: &Corrections,
 ) -> Restored {
@@ -47,7 +51,8 @@ pub(super) fn build(
         margins.attempt.raise_producer_id(next.unwrap_or(0), margins.producer_ids);
     let ids = ProducerIdsRecord { broker_id: -1, broker_epoch: -1, ..Default::default() };
     apply(&mut image, ProducerIdsRecord { next_producer_id, ..ids });
-    let partitions_without_copy = stop_partitions(&mut image, now, margins, corrections);
+    let partitions_without_copy =
+        stop_partitions(&mut image, now, last_state, margins, corrections);
     Restored { image, partitions_without_copy }
 }
 
@@ -100,6 +105,7 @@ fn keep_one_minimum(image: &mut Image, now: &Image) {
 fn stop_partitions(
     image: &mut Image,
     now: &Image,
+    last_state: &LastState<'_>,
     margins: CounterMargins,
     corrections: &Corrections,
 ) -> Vec<String> {
@@ -112,7 +118,7 @@ fn stop_partitions(
             let mut stale = corrections.stale_brokers.clone();
             let mut state = match now.topics.partition(topic.id, index) {
                 Some(newest) => newest.to_state(),
-                None => emptied(old, now, &stale),
+                None => emptied(last_state(topic.id, index).unwrap_or(old), now, &stale),
             };
             stale.extend(state.replicas.iter().filter(|it| now.cluster.broker(**it).is_none()));
             if !state.remove_stale(&stale) {
@@ -134,7 +140,7 @@ fn stop_partitions(
 }
 
 /// A partition that was deleted after the target. Its brokers and disks may have been replaced since. If none of those that
-/// had its records is left, any replica may lead: they are all empty.
+/// had its records is left, any replica may lead.
 fn emptied(old: &Partition, now: &Image, stale: &[NodeId]) -> PartitionState {
     let mut state = old.to_state();
     let is_good = |it: &NodeId| now.cluster.broker(*it).is_some() && !stale.contains(it);

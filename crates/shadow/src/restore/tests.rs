@@ -77,6 +77,7 @@ fn restored_at(
     RestorePoint {
         target,
         backed_up: newest,
+        deleted: Deleted::default(),
         of_broker: None,
         was_dynamic: false,
         clock_fault: None,
@@ -322,6 +323,7 @@ fn only_the_newest_log_of_a_broker_counts() {
         let mut point = RestorePoint {
             backed_up: target.clone(),
             target,
+            deleted: Deleted::default(),
             of_broker: None,
             was_dynamic: false,
             clock_fault: None,
