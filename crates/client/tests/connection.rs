@@ -9,7 +9,7 @@ use std::net::{TcpListener, TcpStream};
 use std::time::Duration;
 
 /// A server for one connection. The script gets each request and writes any response.
-fn serve(script: impl Fn(RequestFrame, &mut TcpStream) + Send + 'static) -> String {
+pub fn serve(script: impl Fn(RequestFrame, &mut TcpStream) + Send + 'static) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
     std::thread::spawn(move || {
@@ -26,7 +26,7 @@ fn serve(script: impl Fn(RequestFrame, &mut TcpStream) + Send + 'static) -> Stri
     address
 }
 
-fn answer(stream: &mut TcpStream, response: &AnyResponse, version: i16, correlation_id: i32) {
+pub fn answer(stream: &mut TcpStream, response: &AnyResponse, version: i16, correlation_id: i32) {
     let frame = encode_response(response, version, correlation_id).unwrap();
     stream.write_all(&(frame.len() as u32).to_be_bytes()).unwrap();
     stream.write_all(&frame).unwrap();

@@ -29,7 +29,7 @@ impl LiveLog {
 
     /// Asks for the records before a snapshot that the leader has offered. With [`Comparison::Same`], the next polls return them.
     ///
-    /// A leader offers a snapshot to a fetcher whose last epoch is before that of its oldest snapshot, even if it still has the
+    /// Kafka's leader offers a snapshot to a fetcher whose last epoch is before that of its oldest snapshot, even if it still has the
     /// records. So this log names the snapshot's epoch instead, and checks by itself that the leader has the caller's last batch.
     /// It does not do that across a recovery.
     pub fn decline_snapshot(
