@@ -556,6 +556,18 @@ fn damaged_backup_gets_no_advice_for_voters() {
 }
 
 #[test]
+fn backup_that_has_copied_nothing_is_not_clean() {
+    let (node, server) = lone_quorum(1);
+    let to = node.dir().with_file_name("backup");
+    backup(&server.await_active(), &to).assert_out(0, "everything committed");
+    fs::remove_file(to.join(quorate_storage::COMMITTED)).unwrap();
+    fs::remove_dir_all(to.join(METADATA_DIR)).unwrap();
+    fs::create_dir(to.join(METADATA_DIR)).unwrap();
+    let answer = quorate(&["fsck", &to.to_string_lossy()]);
+    assert!(answer.exit_code != 0 && answer.out.contains("refuses the backup"), "{answer:?}");
+}
+
+#[test]
 fn only_its_owner_may_read_a_new_backup() {
     let (node, server) = lone_quorum(1);
     let to = node.dir().with_file_name("backup");

@@ -300,7 +300,7 @@ pub fn inspect(options: &InspectOptions) -> Inspection {
         read_second_log(&mut inspection, other, options.stop_at, &mut findings);
     }
     if let Some(cluster_id) = inspection.root().and_then(|it| it.backup_of.as_ref()) {
-        let lacks_mark = inspection.committed.is_none() && inspection.log.end.offset > 0;
+        let lacks_mark = inspection.committed.is_none();
         for (is_bad, name) in [(cluster_id == UNKNOWN, COPY_MANIFEST), (lacks_mark, COMMITTED)] {
             if is_bad {
                 findings.push(Finding {

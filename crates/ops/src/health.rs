@@ -211,7 +211,8 @@ impl Health {
                 }
             };
             self.problems.push(format!(
-                "Brokers are fenced: {ids}. Start them, or unregister those that are permanently gone{caution}"
+                "Brokers are fenced: {ids}. Start them, or unregister those that are permanently gone{caution}. If one runs, check that \
+                 its list of controllers has the leader"
             ));
         }
         if report.awaits_copy {

@@ -50,7 +50,7 @@ pub(crate) fn recreated_partition(image: &Image) -> Option<(NodeId, TopicPartiti
 
 /// Fails if a change of this resource's `min.insync.replicas` would leave a partition offline for good. Any such change clears the
 /// eligible leader replicas and the last leader (KIP-966).
-pub fn check_min_isr_may_change(image: &Image, resource: &ConfigResource) -> Result<(), String> {
+fn check_min_isr_may_change(image: &Image, resource: &ConfigResource) -> Result<(), String> {
     let mut offline = image.topics.leaderless(Default::default());
     let waiting = offline.find(|it| {
         (resource.kind != ConfigResourceKind::Topic || *it.name == resource.name)
@@ -63,6 +63,36 @@ pub fn check_min_isr_may_change(image: &Image, resource: &ConfigResource) -> Res
          are complete, and elects none. Start their brokers first",
         it.name, it.index
     ))
+}
+
+/// Fails if this value of a setting must wait until the resource's partitions have leaders. `None` removes the setting.
+pub fn check_setting_may_change(
+    image: &Image,
+    resource: &ConfigResource,
+    name: &str,
+    value: Option<&str>,
+) -> Result<(), String> {
+    let is =
+        |value: Option<&str>, word| value.is_some_and(|it| it.trim().eq_ignore_ascii_case(word));
+    // The default may be in the controllers' files, which are not known here.
+    let current = image.configs.value(resource, name).map(|it| it.as_str());
+    let may_enable = is(value, "true") || (value.is_none() && is(current, "false"));
+    match name {
+        "min.insync.replicas" => check_min_isr_may_change(image, resource),
+        "unclean.leader.election.enable" if may_enable => {
+            let mut offline = image.topics.leaderless(Default::default());
+            let found = offline
+                .find(|it| resource.kind != ConfigResourceKind::Topic || *it.name == resource.name);
+            found.map_or(Ok(()), |it| {
+                Err(format!(
+                    "partitions such as {}-{} have no leader. With unclean elections, a replica that lacks records would lead them, \
+                     and the others would delete those records. Start their brokers first",
+                    it.name, it.index
+                ))
+            })
+        }
+        _ => Ok(()),
+    }
 }
 
 /// One of the log directories for a broker's next start.

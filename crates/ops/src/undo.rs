@@ -1,7 +1,7 @@
 //! Which requests restore the metadata before a change, and which parts of it nobody can restore.
 
 use crate::changes::{different, quota_key};
-use crate::last_replicas::check_min_isr_may_change;
+use crate::last_replicas::check_setting_may_change;
 use crate::names::{self, printable};
 use quorate_base::{NodeId, Uuid};
 use quorate_controller::decide::configs::{CORDONED_LOG_DIRS, cordons_more};
@@ -353,8 +353,10 @@ impl Plan {
             self.changes_durability |= restored.iter().any(|(name, _)| {
                 ["unclean.leader.election.enable", "min.insync.replicas"].contains(&name.as_str())
             });
-            if restored.iter().any(|(name, _)| name.as_str() == "min.insync.replicas") {
-                self.obstacles.extend(check_min_isr_may_change(images.now, resource).err());
+            for (name, value) in &restored {
+                let allowed =
+                    check_setting_may_change(images.now, resource, name, value.as_deref());
+                self.obstacles.extend(allowed.err());
             }
             let current = maps.2.and_then(|it| it.get(CORDONED_LOG_DIRS));
             if let Some((name, Some(dirs))) = restored.iter().find(|it| *it.0 == *CORDONED_LOG_DIRS)

@@ -87,6 +87,40 @@ fn min_insync_replicas_stays_while_a_partition_waits_for_an_eligible_replica() {
 }
 
 #[test]
+fn unclean_elections_stay_off_while_a_partition_is_offline() {
+    let with = |value: &str, leader| {
+        let mut image = with_replicas(&[1, 2], &[]);
+        let (name, value) =
+            ("unclean.leader.election.enable".into(), (!value.is_empty()).then(|| value.into()));
+        let setting = ConfigRecord {
+            resource_type: 2,
+            resource_name: "t".into(),
+            name,
+            value,
+            ..Default::default()
+        };
+        let change = PartitionChangeRecord {
+            topic_id: Uuid([7; 16]),
+            partition_id: 0,
+            leader,
+            ..Default::default()
+        };
+        image.apply(&setting.into()).and_then(|_| image.apply(&change.into())).unwrap();
+        image
+    };
+    for (old, new, leader, obstacles) in [
+        ("true", "false", 1, 0),
+        ("true", "false", -1, 1),
+        ("", "false", -1, 1),
+        ("", "true", -1, 0),
+        ("false", "true", -1, 0),
+    ] {
+        let plan = Plan::new(&with(old, 1), &with(new, 1), &with(new, leader), None);
+        assert_eq!(plan.obstacles.len(), obstacles, "{old} {leader}");
+    }
+}
+
+#[test]
 fn only_the_broker_can_undo_an_uncordon() {
     let (open, mut cordoned) = (Image::default(), Image::default());
     let setting = ConfigRecord {

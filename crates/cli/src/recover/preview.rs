@@ -359,10 +359,15 @@ fn next_steps(plan: &Plan, removed: &[String]) -> Vec<String> {
 fn static_steps(ids: &[NodeId], start: &str, removed: &[String]) -> Vec<String> {
     let list: Vec<String> = ids.iter().map(|id| format!("{id}@HOST:PORT")).collect();
     let list = list.join(",");
-    let mut steps = vec![
-        format!("On every controller and broker: controller.quorum.voters={list}"),
-        start.to_owned(),
-    ];
+    let later = String::from_iter(removed.iter().map(|id| format!(",{id}@HOST:PORT")));
+    let lists = match later.is_empty() {
+        true => format!("On every controller and broker: controller.quorum.voters={list}"),
+        false => format!(
+            "On every controller: controller.quorum.voters={list}. On every broker: controller.quorum.voters={list}{later}. \
+             Use the addresses that the voters will have: a broker is fenced when a controller leads that is not in its list."
+        ),
+    };
+    let mut steps = vec![lists, start.to_owned()];
     let mut voters = list;
     for id in removed {
         voters += &format!(",{id}@HOST:PORT");
@@ -374,9 +379,6 @@ fn static_steps(ids: &[NodeId], start: &str, removed: &[String]) -> Vec<String> 
              on the other controllers, and restart them one at a time, the leader last. Go on when `quorate quorum status` \
              shows a leader and MaxFollowerLag 0."
         ));
-    }
-    if !removed.is_empty() {
-        steps.push("Set the last list on the brokers, and restart them.".to_owned());
     }
     steps
 }
@@ -397,4 +399,12 @@ fn brokers_drop_their_metadata_log_after_a_loss() {
 fn former_voter_keeps_its_partitions() {
     let steps = static_steps(&[NodeId(1)], "", &["2".to_owned()]);
     assert!(steps[2].contains("partitions, move only __cluster_metadata-0"), "{steps:?}");
+}
+
+#[cfg(test)]
+#[test]
+fn brokers_know_each_voter_before_it_can_lead() {
+    let steps = static_steps(&[NodeId(3)], "", &["1".to_owned(), "2".to_owned()]);
+    let list = "broker: controller.quorum.voters=3@HOST:PORT,1@HOST:PORT,2@HOST:PORT.";
+    assert!(steps[0].contains(list), "{steps:?}");
 }

@@ -148,17 +148,18 @@ fn only_in(own: &Image, other: &Image) -> Vec<String> {
 fn other_differences(own: &Image, other: &Image) -> Vec<String> {
     let diff = own.diff(other);
     let topics = diff.topics().filter(|it| it.old.is_none()).filter_map(|it| it.new);
-    let users = diff.scram().filter(|it| it.new.is_some());
+    let users = |is_known: bool| {
+        let users = diff.scram().filter(|it| it.new.is_some() && it.old.is_some() == is_known);
+        users.map(|it| it.key.1.to_string()).collect()
+    };
     let acls = other.acls.iter().filter(|it| !own.acls.contains_equal(it));
     let tokens = diff.delegation_tokens().filter_map(|it| it.old.or(it.new));
     lines([
         ("feature(s) with another level", diff.features().map(|it| it.key.to_string()).collect()),
         ("user(s) with other delegation tokens", tokens.map(|it| it.owner.to_string()).collect()),
         ("topic(s) only in the quorum", topics.map(|it| it.name.to_string()).collect()),
-        (
-            "SCRAM user(s) with another password in the quorum",
-            users.map(|it| it.key.1.to_string()).collect(),
-        ),
+        ("SCRAM user(s) only in the quorum", users(false)),
+        ("SCRAM user(s) with another password in the quorum", users(true)),
         (
             "principal(s) with ACLs only in the quorum",
             acls.map(|it| it.principal.to_string()).collect(),
@@ -253,7 +254,7 @@ fn names_each_kind_of_metadata_that_only_one_image_has() {
         permission_type: 3,
         ..Default::default()
     };
-    own.apply(&user.into()).and_then(|_| own.apply(&acl.into())).unwrap();
+    own.apply(&user.clone().into()).and_then(|_| own.apply(&acl.into())).unwrap();
     let topics = "3 topic(s) only here: again (the quorum has another topic with this name), grown (partitions 1 to 2), new";
     assert_eq!(
         only_in(&own, &other),
@@ -262,10 +263,14 @@ fn names_each_kind_of_metadata_that_only_one_image_has() {
     assert_eq!([only_in(&own, &own), other_differences(&own, &own)].concat(), [""; 0]);
     let revoked = [
         "2 topic(s) only in the quorum: again, new",
-        "1 SCRAM user(s) with another password in the quorum: ana",
+        "1 SCRAM user(s) only in the quorum: ana",
         "1 principal(s) with ACLs only in the quorum: User:bo",
     ];
     assert_eq!(other_differences(&other, &own), revoked);
+    let mut changed = own.clone();
+    changed.apply(&UserScramCredentialRecord { iterations: 8192, ..user }.into()).unwrap();
+    let password = "1 SCRAM user(s) with another password in the quorum: ana";
+    assert_eq!(other_differences(&own, &changed), [password]);
 }
 
 #[cfg(test)]
