@@ -9,7 +9,7 @@ use crate::objects::{annotation, is_set};
 use crate::secrets::{Content, FORCE_RENEW, Secrets, file, password, random};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
-    Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose, PublicKeyData, date_time_ymd,
+    Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose, date_time_ymd,
 };
 use serde_json::Value;
 use std::time::Duration;
@@ -118,7 +118,7 @@ impl Purpose {
                 let key = parse_key(&key_name, key.and_then(|it| file(it, KEY)))?;
                 let mut known =
                     Certificate::all(trusted(cluster, self, secrets).unwrap_or_default());
-                let deleted = known.find(|it| it.public_key == key.der_bytes());
+                let deleted = known.find(|it| key.belongs_to(it));
                 (deleted.as_ref().map_or(new, same_as), key, 0)
             }
             Some(secret) => {
@@ -198,7 +198,7 @@ impl Authority<'_> {
     fn key(&self) -> Result<Key, String> {
         let name = &self.key_secret;
         let key = parse_key(name, self.key)?;
-        if key.der_bytes() != self.certificate.public_key {
+        if !key.belongs_to(&self.certificate) {
             return Err(format!(
                 "the key in the Secret {name} does not belong to the first certificate in {name}-cert. Restore the one that has changed"
             ));

@@ -182,6 +182,11 @@ impl Key {
             .find_map(|(scheme, it)| Some((key.choose_scheme(&[scheme])?, it)))?;
         Some(Key { signer, algorithm, public_key: public_key.subject_public_key.data.to_vec() })
     }
+
+    /// Whether the certificate was issued for this key.
+    pub fn belongs_to(&self, certificate: &Certificate) -> bool {
+        self.public_key == certificate.public_key
+    }
 }
 
 impl PublicKeyData for Key {

@@ -16,7 +16,6 @@ use k8s_openapi::api::core::v1::{ConfigMap, Node, Pod, Service};
 use kube::{Api, ResourceExt};
 use quorate_base::NodeId;
 use quorate_reconciler::Listeners;
-use rcgen::PublicKeyData;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use tracing::warn;
@@ -151,7 +150,7 @@ fn is_usable(chain: &str, key: &str) -> bool {
     let pair = Certificate::first(chain).zip(Key::parse(key));
     chain.contains("BEGIN CERTIFICATE")
         && key.contains("BEGIN PRIVATE KEY")
-        && pair.is_none_or(|(certificate, key)| certificate.public_key == key.der_bytes())
+        && pair.is_none_or(|(certificate, key)| key.belongs_to(&certificate))
 }
 
 /// Only the certificates of a PEM text. The status shows them, and the same text may have the private key.

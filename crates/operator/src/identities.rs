@@ -12,7 +12,6 @@ use crate::secrets::{Content, FORCE_RENEW, Secrets, file, password};
 use k8s_openapi::api::core::v1::Pod;
 use quorate_base::NodeId;
 use quorate_reconciler::Roles;
-use rcgen::PublicKeyData;
 use serde_json::json;
 use std::collections::BTreeSet;
 
@@ -216,7 +215,7 @@ impl ClusterSpec<'_> {
         let (secret, files) = (self.secrets.get(&identity.secret), identity.files(self.secrets));
         if let (Some(secret), Some(files), Some(old)) =
             (secret, files, identity.certificate(self.secrets))
-            && Key::parse(files[1]).is_some_and(|it| it.der_bytes() == old.public_key)
+            && Key::parse(files[1]).is_some_and(|it| it.belongs_to(&old))
         {
             let is_up_to_date = match annotation(secret, ISSUED_BY) {
                 Some(NO_GENERATION) => annotation(secret, REVISION) == Some(&revision),
