@@ -151,7 +151,8 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
         is_new.clone()?;
         same_checksum(parsed, restored.checksum(&describe_quorum(&cluster_id, voters, config)))
     };
-    out!("{}", summary::text(&restored));
+    let is_copy = cluster_id != backup.cluster_id();
+    out!("{}", summary::text(&restored, is_copy));
     if restored.newest_end.epoch > attempt.leader_epoch() {
         outln!(
             "\nWARNING: the backup's epoch is ahead of this machine's clock. Either the clock is behind, or recoveries or a hostile request \
@@ -255,7 +256,7 @@ pub fn run(parsed: &Parsed) -> Result<(), Failure> {
              the controller"
         );
     }
-    if !parsed.has("no-probe") {
+    if !parsed.has("no-probe") && !is_copy {
         running_brokers::warn(&restored.image);
     }
     Ok(())

@@ -235,6 +235,23 @@ fn leader_whose_clock_is_ahead_deletes_no_history() {
     assert!(has_all_snapshots(&shadow));
 }
 
+/// A leader whose clock is behind makes a snapshot seem old. Here its records are old enough, but its file is not.
+#[test]
+fn snapshot_that_was_just_copied_deletes_no_history() {
+    let node = Node::standalone(1);
+    let (_server, mut shadow, mut source) = with_three_snapshots(&node);
+    shadow.step(&mut source, quorate_server::driver::clock::wall_ms()).unwrap();
+    let (now, day) = (std::time::SystemTime::now(), Duration::from_hours(24));
+    for (copied, keeps) in [(now + day, true), (now - day, false)] {
+        let snapshots = shadow.mirror().snapshots();
+        for id in snapshots.list().unwrap() {
+            fs::File::open(snapshots.path(id)).unwrap().set_modified(copied).unwrap();
+        }
+        shadow.compare_fetched().unwrap();
+        assert_eq!(has_all_snapshots(&shadow), keeps);
+    }
+}
+
 #[test]
 fn snapshot_that_differs_from_the_log_does_not_replace_it() {
     let node = Node::standalone(1);

@@ -96,6 +96,23 @@ fn a_quorum_and_its_directory_tell_why_another_leads_and_what_a_move_waits_for()
 }
 
 #[test]
+fn move_without_a_leader_must_not_be_cancelled() {
+    let node = Node::dynamic(1);
+    let format = ["--standalone", "--release-version", "3.9"];
+    let settings = ["broker.session.timeout.ms=600000"];
+    let it = crate::support::running::start(node, &format, quorate_testkit::free_port(), &settings);
+    it.await_ready();
+    let [mut old, _new] = [11, 12].map(|id| it.broker(id, 1));
+    it.create("t", &[11]);
+    it.reassign("t", &[12]);
+    let warns =
+        || quorate(&["explain", "-b", &it.address, "reassignments"]).out.contains("Do not cancel");
+    assert!(!warns());
+    old.want_shutdown().expect("heard");
+    assert!(warns());
+}
+
+#[test]
 fn what_cannot_be_explained_is_said() {
     for (args, why) in [
         (&["explain"][..], "<QUESTION>"),

@@ -79,6 +79,16 @@ fn deletion_that_only_a_broker_knows_gets_a_warning() {
 }
 
 #[test]
+fn copy_for_tests_leaves_the_cluster_running() {
+    let (_old, from) = backed_up();
+    let line = ["restore", "--from", from.to_str().unwrap(), "--dry-run", "--cluster-id"];
+    let says = |id| {
+        quorate(&[&line[..], &[id]].concat()).out.contains("Leave the backup's cluster running")
+    };
+    assert_eq!(["other", "keep"].map(says), [true, false]);
+}
+
+#[test]
 fn wrong_directory_of_a_broker_is_refused() {
     let ((old, from), (other, _)) = (backed_up(), backed_up());
     let new = Node::dynamic(1);

@@ -280,8 +280,8 @@ impl Plan {
                         "{what} were {old:?}, and the brokers {gone:?} are not registered any more"
                     ));
                 }
-                Since::Same if is_offline && now.iter().any(|id| !old.contains(id)) => self.obstacles.push(format!(
-                    "{name}-{index} has no leader, so a replica that this would delete may have the last copy. Give it a leader first"
+                Since::Same if is_offline && BTreeSet::from_iter(&now) != BTreeSet::from_iter(&old) => self.obstacles.push(format!(
+                    "{name}-{index} has no leader, so this could delete the last copy, or let an empty replica lead. Give it a leader first"
                 )),
                 Since::Same => {
                     self.step(what, format!("{now:?}"), format!("{old:?}"));

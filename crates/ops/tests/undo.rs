@@ -46,6 +46,17 @@ fn large_reassignment_is_undone_in_parts_and_followed() {
 }
 
 #[test]
+fn offline_partition_gets_no_empty_replica() {
+    let (before, after) = (with_replicas(&[1, 2], &[]), with_replicas(&[1], &[]));
+    let (mut now, topic_id) = (after.clone(), Uuid([7; 16]));
+    let outage =
+        PartitionChangeRecord { topic_id, partition_id: 0, leader: -1, ..Default::default() };
+    now.apply(&outage.into()).unwrap();
+    let obstacles = Plan::new(&before, &after, &now, None).obstacles;
+    assert!(obstacles.len() == 1 && obstacles[0].contains("t-0 has no leader"), "{obstacles:?}");
+}
+
+#[test]
 fn cordoned_broker_is_an_obstacle_before_anything_is_sent() {
     let (before, after) = (with_replicas(&[1, 2], &[]), with_replicas(&[1], &[]));
     let (mut now, log_dirs) = (after.clone(), vec![Uuid([9; 16])]);

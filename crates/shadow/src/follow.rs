@@ -234,14 +234,21 @@ impl Shadow {
         age: Duration,
     ) -> Result<Option<OffsetAndEpoch>, ShadowError> {
         let age_ms = i64::try_from(age.as_millis()).unwrap_or(i64::MAX);
-        // One clock that is ahead must not delete the history.
-        let limit_ms = self.tip.timestamp_ms().min(self.stepped_ms).saturating_sub(age_ms);
+        // One wrong clock must not delete the history. So a snapshot must be old by the leaders' clocks, and its copy by this one.
+        let limit_ms = self.tip.timestamp_ms().saturating_sub(age_ms);
+        let is_old_copy = |id| {
+            let file = std::fs::metadata(self.mirror.snapshots().path(id)).ok()?;
+            let copied = file.modified().ok()?.duration_since(std::time::UNIX_EPOCH).ok()?;
+            Some(i64::try_from(copied.as_millis()).ok()? <= self.stepped_ms.saturating_sub(age_ms))
+        };
         // If a snapshot differs from the log, the log may be the only right copy.
         let differs =
             |id| self.compared.iter().any(|it| it.id == id && it.comparison.differing > 0);
         for id in ids.iter().rev().filter(|id| !differs(**id)) {
             let reader = self.mirror.snapshots().open(*id)?;
-            if reader.last_contained_log_timestamp_ms() <= limit_ms {
+            if reader.last_contained_log_timestamp_ms() <= limit_ms
+                && is_old_copy(*id) == Some(true)
+            {
                 return Ok(Some(*id));
             }
         }

@@ -260,13 +260,13 @@ impl RestorePoint {
     ) -> Option<RestoreResult> {
         let (then, (now, newest_end)) = (self.target.image(), self.newest());
         let (target, backup_end) = (self.target.end(), self.backed_up.end());
-        // A broker's log may have a deletion that the backup lacks.
-        let last_state = |topic, index| {
-            let backed_up = self.backed_up.image().topics.partition(topic, index);
-            backed_up.or_else(|| self.deleted.partition(topic, index))
-        };
-        let restored = image::build(then, now, &last_state, margins, corrections);
         let has = |image: &Image, topic| image.topics.by_id(topic).is_some();
+        // A broker's log may have a deletion that the backup lacks.
+        let last_with = |topic| {
+            let backed_up = Some(self.backed_up.image()).filter(|it| has(it, topic));
+            backed_up.or_else(|| self.deleted.last_with(topic))
+        };
+        let restored = image::build(then, now, &last_with, margins, corrections);
         let topics = then.topics.iter_by_name();
         let topics = topics.filter(|it| has(self.backed_up.image(), it.id) && !has(now, it.id));
         let topics_with_older_isr = topics.map(|it| it.name.to_string()).collect();
@@ -281,7 +281,7 @@ impl RestorePoint {
             consequences: Consequences {
                 has_brokers_log: self.of_broker.is_some(),
                 topics_with_older_isr,
-                ..consequences::of(&restored, now)
+                ..consequences::of(&restored, now, &last_with)
             },
             image: restored.image,
         })

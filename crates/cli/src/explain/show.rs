@@ -115,8 +115,17 @@ pub fn reassignments(all: &[Explanation], now_ms: i64) -> String {
             all.len()
         ),
     };
-    if all.iter().any(|it| quorate_controller::reassignment::Revert::of(&it.partition).unclean) {
-        text += "Do not cancel one that has no original replica in sync: that needs an unclean election. Bring its brokers back first\n";
+    // Without eligible leader replicas, a dead broker stays in the ISR.
+    let is_at_risk = |it: &&Explanation| {
+        it.partition.leader().is_none()
+            || quorate_controller::reassignment::Revert::of(&it.partition).unclean
+    };
+    if let Some(Explanation { topic, index, .. }) = all.iter().find(is_at_risk) {
+        let _ = writeln!(
+            text,
+            "Do not cancel one without a leader, or without an original replica in sync, such as {topic}-{index}: a new replica may have \
+             the last copy. Bring its brokers back first, or use `quorate elect`"
+        );
     }
     if all.iter().any(|it| it.waits.contains(&ReassignmentBlocker::NextChange)) {
         text += "One that waits for the next change needs neither: the same request completes it at once\n";

@@ -7,8 +7,8 @@ use quorate_shadow::restore::{Consequences, RestoreResult};
 /// The maximum number of names that are shown for each kind.
 const NAMED: usize = 20;
 
-/// What is restored, what brokers and clients will notice, and what can lose records.
-pub fn text(restored: &RestoreResult) -> String {
+/// What is restored, what brokers and clients will notice, and what can lose records. `is_copy`: it gets another cluster id.
+pub fn text(restored: &RestoreResult, is_copy: bool) -> String {
     let it = &restored.consequences;
     let mut out = format!(
         "metadata as of {} (last record at {}), out of a backup up to {}\n\
@@ -27,6 +27,10 @@ pub fn text(restored: &RestoreResult) -> String {
              changes since the backup too, use `quorate recover` with that directory instead\n\n",
             restored.newest_end
         );
+    }
+    if is_copy {
+        out += "This copy has another cluster id. Leave the backup's cluster running: its nodes refuse the copy. The rest of this text is \
+                only about nodes that get the new id. For a test without the brokers' data, add --accept-loss.\n\n";
     }
     out += "STOP ALL BROKERS before the restored quorum starts: one that runs on would delete the data of \
             topics that it no longer finds.\n\nwhat brokers and clients will notice\n";

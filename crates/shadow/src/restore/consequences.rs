@@ -1,12 +1,15 @@
 //! What a restore changes for brokers, clients and administrators.
 
+use super::deleted::LastWith;
 use super::image::Restored;
 use quorate_base::NodeId;
 use quorate_config::table::is_hidden;
 use quorate_controller::ControllerConfig;
 use quorate_controller::cluster_view::ClusterView;
-use quorate_metadata::{ConfigResourceKind, Image, ImageDiff, Str, may_delete_records};
-use std::collections::BTreeSet;
+use quorate_metadata::{
+    ConfigResource, ConfigResourceKind, Image, ImageDiff, Str, may_delete_records,
+};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// How much of a setting's value is shown.
 const VALUE_CHARS_MAX: usize = 80;
@@ -62,7 +65,7 @@ pub struct Consequences {
 }
 
 /// Compares the restored metadata with that at the end of the backup.
-pub(super) fn of(restored: &Restored, now: &Image) -> Consequences {
+pub(super) fn of(restored: &Restored, now: &Image, last_with: &LastWith<'_>) -> Consequences {
     let then = &restored.image;
     let mut out = Consequences {
         topics: then.topics.topic_count(),
@@ -75,14 +78,21 @@ pub(super) fn of(restored: &Restored, now: &Image) -> Consequences {
     };
     let mut replaced: BTreeSet<Str> = BTreeSet::new();
     for topic in then.topics.iter_by_name() {
+        let is_deleted = now.topics.by_id(topic.id).is_none();
+        let before_deletion = last_with(topic.id).filter(|_| is_deleted);
+        if let Some(last) = before_deletion.unwrap_or(now).topics.by_id(topic.id)
+            && last.partition_count > topic.partition_count
+        {
+            let (from, to) = (topic.partition_count, last.partition_count - 1);
+            out.partitions_gone.push(format!("{}-{from} to {}-{to}", topic.name, topic.name));
+        }
+        // Brokers may still have its records.
+        if let Some(last) = before_deletion {
+            let resource = ConfigResource::topic(topic.name.clone());
+            add_changes(&mut out, &resource, [last, then].map(|it| it.configs.get(&resource)));
+        }
         match now.topics.by_name(&topic.name) {
-            Some(other) if other.id == topic.id => {
-                if other.partition_count > topic.partition_count {
-                    let (from, to) = (topic.partition_count, other.partition_count - 1);
-                    out.partitions_gone
-                        .push(format!("{}-{from} to {}-{to}", topic.name, topic.name));
-                }
-            }
+            Some(other) if other.id == topic.id => {}
             Some(_) => {
                 replaced.insert(topic.name.clone());
                 out.topics_replaced.push(topic.name.to_string());
@@ -120,36 +130,42 @@ fn add_settings(out: &mut Consequences, diff: &ImageDiff<'_>) {
         if resource.kind == ConfigResourceKind::Broker && change.new.is_none() {
             out.kept_by_brokers.push(resource.to_string());
         }
-        let names: BTreeSet<&Str> =
-            [change.old, change.new].into_iter().flatten().flat_map(|it| it.keys()).collect();
-        for name in names {
-            let [from, to] = [change.old, change.new].map(|it| it?.get(name));
-            if from == to {
-                continue;
-            }
-            let shown = |value: Option<&Str>| match value {
-                None => "the default".to_owned(),
-                Some(_) if is_hidden(name, resource.kind == ConfigResourceKind::Broker) => {
-                    "a secret".to_owned()
-                }
-                Some(value) => {
-                    format!("{:?}", value.chars().take(VALUE_CHARS_MAX).collect::<String>())
-                }
-            };
-            let list = match resource.kind {
-                _ if may_delete_records(name) && !keeps_longer(from, to) => {
-                    &mut out.deleting_settings
-                }
-                ConfigResourceKind::Broker => &mut out.broker_settings,
-                _ => &mut out.other_settings,
-            };
-            list.push(format!(
-                "{} of {resource} from {} to {}",
-                name.escape_debug(),
-                shown(from),
-                shown(to)
-            ));
+        add_changes(out, resource, [change.old, change.new]);
+    }
+}
+
+/// Lists the settings of one resource that differ before and after the restore.
+fn add_changes(
+    out: &mut Consequences,
+    resource: &ConfigResource,
+    both: [Option<&BTreeMap<Str, Str>>; 2],
+) {
+    let names: BTreeSet<&Str> = both.into_iter().flatten().flat_map(|it| it.keys()).collect();
+    for name in names {
+        let [from, to] = both.map(|it| it?.get(name));
+        if from == to {
+            continue;
         }
+        let shown = |value: Option<&Str>| match value {
+            None => "the default".to_owned(),
+            Some(_) if is_hidden(name, resource.kind == ConfigResourceKind::Broker) => {
+                "a secret".to_owned()
+            }
+            Some(value) => {
+                format!("{:?}", value.chars().take(VALUE_CHARS_MAX).collect::<String>())
+            }
+        };
+        let list = match resource.kind {
+            _ if may_delete_records(name) && !keeps_longer(from, to) => &mut out.deleting_settings,
+            ConfigResourceKind::Broker => &mut out.broker_settings,
+            _ => &mut out.other_settings,
+        };
+        list.push(format!(
+            "{} of {resource} from {} to {}",
+            name.escape_debug(),
+            shown(from),
+            shown(to)
+        ));
     }
 }
 

@@ -1,18 +1,21 @@
-//! The last state of partitions that were deleted after the target.
+//! The last state of topics that were deleted after the target.
 //!
 //! Brokers keep their records for a minute, and a broker that was down keeps them for good. The ISR of the target may name a replica
-//! that has fallen behind since. If that one led, the others would delete what it lacks.
+//! that has fallen behind since. If that one led, the others would delete what it lacks. An earlier retention may delete them too.
 
 use super::start_before;
 use crate::{Backup, Replica};
 use quorate_base::Uuid;
-use quorate_metadata::{Image, Partition};
+use quorate_metadata::Image;
 use quorate_protocol::MetadataRecord;
 use std::collections::BTreeMap;
 
-/// Partitions by topic id and index, each as it was right before its deletion.
+/// Finds the last known metadata that had a deleted topic.
+pub(super) type LastWith<'a> = dyn Fn(Uuid) -> Option<&'a Image> + 'a;
+
+/// The metadata right before the deletion of each topic. Images share what they have in common.
 #[derive(Default)]
-pub(super) struct Deleted(BTreeMap<(Uuid, i32), Partition>);
+pub(super) struct Deleted(BTreeMap<Uuid, Image>);
 
 impl Deleted {
     /// Reads the backup from the target on. `newest` is the metadata at its end. A deletion in a damaged part is left out.
@@ -37,14 +40,14 @@ impl Deleted {
 
     fn note(&mut self, record: &MetadataRecord, before: &Image, then: &Image) {
         if let MetadataRecord::RemoveTopic(removal) = record
-            && let Some(topic) = then.topics.by_id(removal.topic_id)
+            && then.topics.by_id(removal.topic_id).is_some()
         {
-            let partitions = before.topics.partitions(topic.id);
-            self.0.extend(partitions.map(|(index, it)| ((topic.id, index), it.clone())));
+            self.0.insert(removal.topic_id, before.clone());
         }
     }
 
-    pub fn partition(&self, topic: Uuid, index: i32) -> Option<&Partition> {
-        self.0.get(&(topic, index))
+    /// The last metadata that had this topic.
+    pub fn last_with(&self, topic: Uuid) -> Option<&Image> {
+        self.0.get(&topic)
     }
 }

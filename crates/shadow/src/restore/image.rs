@@ -1,6 +1,7 @@
 //! Puts the restored metadata together. The result must be a state that a controller could have reached: the
 //! controllers that continue from it, Kafka's too, rely on that.
 
+use super::deleted::LastWith;
 use super::{Corrections, CounterMargins};
 use quorate_base::{NodeId, Uuid};
 use quorate_controller::ControllerConfig;
@@ -20,14 +21,11 @@ pub(super) struct Restored {
     pub partitions_without_copy: Vec<String>,
 }
 
-/// Finds the last known state of a deleted partition, by topic id and index.
-type LastState<'a> = dyn Fn(Uuid, i32) -> Option<&'a Partition> + 'a;
-
 /// `then` is the state at the target, and `now` the one at the end of the backup.
 pub(super) fn build(
     then: &Image,
     now: &Image,
-    last_state: &LastState<'_>,
+    last_with: &LastWith<'_>,
     margins: CounterMargins,
     corrections: &Corrections,
 ) -> Restored {
@@ -51,8 +49,7 @@ pub(super) fn build(
         margins.attempt.raise_producer_id(next.unwrap_or(0), margins.producer_ids);
     let ids = ProducerIdsRecord { broker_id: -1, broker_epoch: -1, ..Default::default() };
     apply(&mut image, ProducerIdsRecord { next_producer_id, ..ids });
-    let partitions_without_copy =
-        stop_partitions(&mut image, now, last_state, margins, corrections);
+    let partitions_without_copy = stop_partitions(&mut image, now, last_with, margins, corrections);
     Restored { image, partitions_without_copy }
 }
 
@@ -105,7 +102,7 @@ fn keep_one_minimum(image: &mut Image, now: &Image) {
 fn stop_partitions(
     image: &mut Image,
     now: &Image,
-    last_state: &LastState<'_>,
+    last_with: &LastWith<'_>,
     margins: CounterMargins,
     corrections: &Corrections,
 ) -> Vec<String> {
@@ -115,10 +112,11 @@ fn stop_partitions(
     for topic in before.topics.iter_by_name() {
         let min_isr = view.topic_rules(topic).min_isr;
         for (index, old) in before.topics.partitions(topic.id) {
+            let last = last_with(topic.id).and_then(|it| it.topics.partition(topic.id, index));
             let mut stale = corrections.stale_brokers.clone();
             let mut state = match now.topics.partition(topic.id, index) {
                 Some(newest) => newest.to_state(),
-                None => emptied(last_state(topic.id, index).unwrap_or(old), now, &stale),
+                None => emptied(last.unwrap_or(old), now, &stale),
             };
             stale.extend(state.replicas.iter().filter(|it| now.cluster.broker(**it).is_none()));
             if !state.remove_stale(&stale) {

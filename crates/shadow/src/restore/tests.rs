@@ -254,6 +254,18 @@ fn dangerous_changes_are_named() {
     assert_eq!(restored(&cluster(), &now, &[]).consequences.kept_by_brokers, [r#"BROKER "1""#]);
 }
 
+#[test]
+fn retention_of_a_deleted_topic_is_named() {
+    let [then, last] =
+        ["10", "-1"].map(|it| with(&cluster(), [setting(2, "t", "retention.ms", it)]));
+    let now = with(&last, [RemoveTopicRecord { topic_id: TOPIC, ..Default::default() }.into()]);
+    let margins = CounterMargins::of(Attempt::from_number(ATTEMPT));
+    let last_with = |_| Some(&last);
+    let restored = image::build(&then, &now, &last_with, margins, &Corrections::default());
+    let found = consequences::of(&restored, &now, &last_with).deleting_settings;
+    assert_eq!(found, [r#"retention.ms of TOPIC "t" from "-1" to "10""#]);
+}
+
 /// Each machine may have a different backup, made at another time.
 #[test]
 fn newer_backup_has_higher_id_and_other_content_another() {
