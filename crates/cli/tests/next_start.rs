@@ -52,6 +52,25 @@ fn stores_and_ports_are_opened() {
 }
 
 #[test]
+fn new_session_must_be_longer_than_a_heartbeat() {
+    let it = alone(&[]);
+    refuses(&it, "broker.session.timeout.ms=1800", "between two heartbeats");
+    accepts(&it, "broker.session.timeout.ms=1800\nbroker.heartbeat.interval.ms=400");
+}
+
+/// No permission stops root, but a link to itself does.
+#[test]
+fn directory_that_cannot_be_read_is_named() {
+    let it = alone(&[]);
+    accepts(&it, "");
+    let (own, other) = (it.node.dir(), it.node.dir().with_file_name("other"));
+    std::os::unix::fs::symlink(&other, &other).unwrap();
+    ask(&it, &format!("log.dirs={}", other.display())).assert_out(0, "were not tried");
+    let both = format!("log.dirs={},{}", own.display(), other.display());
+    refuses(&it, &both, "would not start");
+}
+
+#[test]
 fn only_static_voter_needs_the_second_one_and_the_right_certificate() {
     let ports = free_ports(2);
     let one = format!("1@127.0.0.1:{}", ports[0]);

@@ -211,8 +211,8 @@ impl Health {
                 }
             };
             self.problems.push(format!(
-                "Brokers are fenced: {ids}. Start them, or unregister those that are permanently gone{caution}. If one runs, check that \
-                 its list of controllers has the leader"
+                "Brokers are fenced: {ids}. Start them, or unregister those that are permanently gone{caution}. If one runs, its log \
+                 says why: the leader may deny its user, or be missing in its list of controllers"
             ));
         }
         if report.awaits_copy {

@@ -22,6 +22,7 @@ use quorate_server::survey::next_start::TrialStart;
 use quorate_storage::{FileDisk, LOCK, MetaProperties, StorageError, lock_holder, read_properties};
 use serde_json::json;
 use std::cell::OnceCell;
+use std::io::ErrorKind::{NotFound, PermissionDenied};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -146,6 +147,11 @@ impl NextStart {
                  want that, leave out --config"
             ));
         }
+        if let Some(why) = self.server.iter().find_map(|it| short_session(it, observed)) {
+            return Err(format!(
+                "with {file}, node {id} would fence brokers between two heartbeats when it leads: {why}"
+            ));
+        }
         let is_other = |it: &&MetaProperties| {
             let is_other_disk =
                 voter.key.directory_id.is_some_and(|known| Some(known) != it.directory_id);
@@ -213,7 +219,7 @@ impl NextStart {
             let id =
                 MetaProperties::load(&FileDisk, dir).ok().flatten().and_then(|it| it.directory_id);
             next.push(match (id, lock_holder(&dir.join(LOCK))) {
-                (_, Err(why)) if why.kind() == std::io::ErrorKind::PermissionDenied => {
+                (_, Err(why)) if why.kind() == PermissionDenied => {
                     return Ok(Some(format!(
                         ". But log.dirs was not checked, because this user cannot read {}",
                         dir.display()
@@ -264,6 +270,9 @@ impl NextStart {
             _ if owner != id => {
                 Some(format!(". {file} was not checked, because it is the file of node {owner}"))
             }
+            None => Some(format!(
+                ". But the stores, ports and logins of {file} were not tried, because {dir} cannot be read. Ask as the server's user"
+            )),
             Some(None) => {
                 Some(format!(". But {file} names {dir}, which is not formatted on this machine"))
             }
@@ -287,6 +296,19 @@ impl NextStart {
     }
 }
 
+/// Why a new session timeout is too short. The running node's own is accepted: the brokers' files may have a shorter interval.
+fn short_session(config: &ServerConfig, observed: &ObservedQuorum) -> Option<String> {
+    let session = config.controller.broker_session_timeout.as_millis();
+    let interval = config.controller.broker_heartbeat_interval.as_millis();
+    let running = observed.info(config.node_id)?.setting("broker.session.timeout.ms")?;
+    (session <= interval && running.trim().parse() != Ok(session)).then(|| {
+        format!(
+            "broker.session.timeout.ms is {session}, and broker.heartbeat.interval.ms is {interval}. If the brokers have a shorter \
+             interval, write that into this file too"
+        )
+    })
+}
+
 /// Why a server would refuse the log directories. Only the node's own machine shows that.
 fn refused_directories(config: &StorageConfig) -> Option<String> {
     let owner = |dir: &PathBuf| Some(MetaProperties::load(&FileDisk, dir).ok()??.node_id);
@@ -306,8 +328,13 @@ fn refused_directories(config: &StorageConfig) -> Option<String> {
         return Some(failure.message);
     }
     match crate::storage_tool::check_start(config) {
+        Ok(()) => None,
         // The server's user may be allowed to read more than this one.
-        Ok(()) | Err(StorageError::Io { .. }) => None,
+        Err(StorageError::Io { source, .. })
+            if matches!(source.kind(), PermissionDenied | NotFound) =>
+        {
+            None
+        }
         Err(error) => Some(error.to_string()),
     }
 }
