@@ -3,6 +3,7 @@
 use crate::Action;
 use crate::handler::AsLeader;
 use crate::leader::voters_record;
+use crate::mutant::mutated;
 use crate::raft::Cx;
 use crate::voter_change::Refusal;
 use crate::{RequestId, Voter, VoterSet};
@@ -53,7 +54,9 @@ impl AsLeader<'_> {
             match reported.remove(&id).filter(is_own) {
                 // Its disk may be lost. The log would then name a directory that never votes again.
                 Some(_)
-                    if id != self.config.node_id && !self.has_fetched_lately(id, cx.now.time) =>
+                    if id != self.config.node_id
+                        && !self.has_fetched_lately(id, cx.now.time)
+                        && !mutated!(self, ReportsOutliveTerm) =>
                 {
                     return invalid(format!(
                         "voter {id} does not fetch from the leader, so its directory id may have changed; try again when it is online"

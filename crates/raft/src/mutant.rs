@@ -25,7 +25,7 @@ pub enum Mutant {
     IgnoresPasses,
     /// A static voter list that was changed by more than one voter decides alone, whatever lists the other nodes have.
     ConfiguredListOnly,
-    /// Voters' reports at kraft.version 0 still count in later terms of the same leader.
+    /// Voters' reports at kraft.version 0 still count in later terms of the same leader, and after the voter has stopped.
     ReportsOutliveTerm,
     /// A follower accepts any log with the right offset and epoch as a continuation of its own.
     TrustsAnyLeader,
